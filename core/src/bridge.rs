@@ -217,7 +217,11 @@ pub fn can_grant(client: &Client, pinged: &[ServerStatus]) -> bool {
     let Some(state) = client.handle.existing_state() else { return false };
     let usable = state.backends.iter().zip(pinged).filter(|(_, it)| it.answer.is_ok() && it.role != Some("replica"));
     let others = if usable.clone().count() == state.backends.len() { Others::Agree } else { Others::Absent };
-    votes::elected(state.backends.len(), usable.map(|(backend, _)| backend.vote(state.clock.now())), others)
+    votes::elected(
+        state.backends.len(),
+        usable.map(|(backend, _)| backend.connection().vote(state.clock.now())),
+        others,
+    )
 }
 
 /// Returns for how long each renewal makes `lease` valid: its TTL, but at most `max_ttl` on a quorum.

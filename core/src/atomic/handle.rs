@@ -2,6 +2,7 @@
 
 use super::transaction::KeyQueues;
 use crate::backend::atomic::{AtomicUpdates, UnsupportedCommands, Update, UpdateError};
+use crate::backend::capability::Capability;
 use crate::error::{Error, Result, ServerReport, summary, truncate_middle};
 use crate::lease::client_handle::{ClientHandle, ContextRef};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
@@ -56,7 +57,7 @@ pub(super) struct LocalState {
 impl Atomic {
     /// Returns the client's state in this process, unless the client is a quorum or does not use Redis.
     pub(super) fn context(&self) -> Result<ContextRef> {
-        self.client.require_redis("an atomic update")?;
+        self.client.require(Capability::AtomicUpdates, "an atomic update")?;
         let servers = self.client.server_count();
         if servers > 1 {
             let reason = "atomic updates need a single-server client: the servers of a quorum do not share data";

@@ -1,33 +1,44 @@
 //! Maps URLs to backends.
 
+use crate::backend::capability::{Capability, Kind};
 use crate::backend::interface::Backend;
 use crate::backend::redis;
 use crate::backend::setup::Setup;
-use crate::net::endpoint::Endpoint;
+use crate::error::{Error, ErrorKind, Result};
+use crate::net::{endpoint::Endpoint, url::Location};
 #[cfg(feature = "_stores")]
-use crate::{
-    backend::database::Adapter,
-    net::url::{DatabaseKind, Location},
-};
+use crate::{backend::database::Adapter, net::url::DatabaseKind};
 use std::sync::Arc;
+
+fn kind(location: &Location) -> Kind {
+    match location {
+        #[cfg(feature = "_stores")]
+        Location::Database(url) => match url.kind {
+            #[cfg(feature = "postgresql")]
+            DatabaseKind::PostgreSql => Adapter::<super::postgres::PostgreSql>::KIND,
+            #[cfg(feature = "etcd")]
+            DatabaseKind::Etcd => Adapter::<super::etcd::Etcd>::KIND,
+            #[cfg(feature = "mysql")]
+            DatabaseKind::MySql => Adapter::<super::mysql::MySql>::KIND,
+            #[cfg(feature = "zookeeper")]
+            DatabaseKind::ZooKeeper => Adapter::<super::zookeeper::ZooKeeper>::KIND,
+            #[allow(unreachable_patterns, reason = "unreachable with all features")]
+            _ => unreachable!("the URL of a disabled backend is refused"),
+        },
+        _ => redis::KIND,
+    }
+}
 
 /// Creates one backend for each endpoint. They connect on first use.
 pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
-    #[cfg(feature = "_stores")]
-    if let Location::Database(url) = &endpoints[0].address.location {
-        let create = match url.kind {
-            #[cfg(feature = "postgresql")]
-            DatabaseKind::PostgreSql => Adapter::<super::postgres::PostgreSql>::create,
-            #[cfg(feature = "etcd")]
-            DatabaseKind::Etcd => Adapter::<super::etcd::Etcd>::create,
-            #[cfg(feature = "mysql")]
-            DatabaseKind::MySql => Adapter::<super::mysql::MySql>::create,
-            #[cfg(feature = "zookeeper")]
-            DatabaseKind::ZooKeeper => Adapter::<super::zookeeper::ZooKeeper>::create,
-            #[allow(unreachable_patterns, reason = "unreachable with all features")]
-            _ => unreachable!("the URL of a disabled backend is refused"),
-        };
-        return vec![create((**url).clone(), endpoints[0].clone(), setup)];
+    (kind(&endpoints[0].address.location).create)(endpoints, setup)
+}
+
+/// Rejects `feature` unless the backend at `location` has this capability.
+pub(crate) fn require(location: &Location, capability: Capability, feature: &str) -> Result<()> {
+    if kind(location).capabilities.contains(&capability) {
+        return Ok(());
     }
-    redis::backends(endpoints, setup)
+    let needs = capability.offered_by();
+    Err(Error::new(ErrorKind::Invalid, format!("{feature} needs {needs}, but this client uses {location}")))
 }

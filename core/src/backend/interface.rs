@@ -1,4 +1,4 @@
-//! The [`Backend`] trait, and the capabilities that only some backends have.
+//! The [`Backend`] trait, which has one part for each job, and the interfaces that only some backends offer.
 
 use crate::backend::atomic::AtomicUpdates;
 use crate::backend::keys::Keys;
@@ -12,10 +12,10 @@ use crate::backend::request::{
     StoreResult,
 };
 use crate::backend::subscriptions::Subscription;
+use crate::backend::traffic::Traffic;
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::runtime::clock::Moment;
-use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
@@ -24,7 +24,32 @@ use std::time::Duration;
 /// Requests with the same owner token take effect in the order in which they are first polled, so a release stays behind the acquire that
 /// it undoes. Every request may arrive twice, and must be idempotent. Every request has a timeout. The requests of holders,
 /// and claims, do not wait behind a burst of other calls.
-pub(crate) trait Backend: Send + Sync {
+pub(crate) trait Backend: Locks + Inspection + Values + Send + Sync {
+    fn connection(&self) -> &dyn Connection;
+    /// The address for messages, without credentials.
+    fn address(&self) -> &str {
+        &self.connection().traffic().address
+    }
+    fn reconciliation(&self) -> Option<&dyn Reconciliation> {
+        None
+    }
+    /// Offered if one request can cover all of `keys`.
+    fn multi_lock(&self, _keys: &[&str]) -> Option<&dyn MultiLock> {
+        None
+    }
+    fn exact_keys(&self) -> Option<&dyn ExactKeys> {
+        None
+    }
+    fn rate_limiter(&self) -> Option<&dyn RateLimiter> {
+        None
+    }
+    fn atomic_updates(&self) -> Option<&dyn AtomicUpdates> {
+        None
+    }
+}
+
+/// Changes who holds a lock.
+pub(crate) trait Locks {
     /// Takes the lock if it is free and no live waiter is ahead.
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
     /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
@@ -46,16 +71,17 @@ pub(crate) trait Backend: Send + Sync {
     fn remember_release(&self, _request: Release<'_>, _ttl: Duration) {}
     /// Replaces the holder's token. Replies whether the old token held the lock.
     fn adopt(&self, request: &Adopt<'_>) -> Response<bool>;
-
     /// Issues a new fence, which makes the current holder's fence stale. With a `proposal_us` of 0, the server's clock decides.
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence>;
     /// Removes the holders whose fence is below the request's, and hands the lock off.
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool>;
-    /// Records a holder's lock delay as `TOKEN MS`, for [`Backend::force_release`] or `forget`. Replies whether the token holds the lock.
-    fn record_lock_delay(&self, request: &LockDelay<'_>) -> Response<bool>;
+}
+
+/// Reads locks, for monitoring.
+pub(crate) trait Inspection {
     /// Reads the state of an exclusive lock.
     fn inspect(&self, keys: &Keys) -> Response<LockState>;
-    /// Like [`Backend::inspect`] for each lock. A backend may combine the requests.
+    /// Like [`Inspection::inspect`] for each lock. A backend may combine the requests.
     fn inspect_all(&self, locks: &[Keys]) -> Vec<Response<LockState>> {
         locks.iter().map(|keys| self.inspect(keys)).collect()
     }
@@ -65,15 +91,18 @@ pub(crate) trait Backend: Send + Sync {
     fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters>;
     /// Lists the keys that start with `prefix`.
     fn scan(&self, prefix: String) -> Response<Scanned>;
-    /// Reads a client's registration, or a recorded lock delay.
-    fn read_string(&self, key: &str) -> Response<Option<String>>;
+}
 
+/// Stores the small values that accompany locks.
+pub(crate) trait Values {
+    /// Reads a client's registration, a recorded lock delay or a job's result.
+    fn read(&self, key: &str) -> Response<Option<Vec<u8>>>;
+    /// Records a holder's lock delay as `TOKEN MS`, for [`Locks::force_release`] or `forget`. Replies whether the token holds the lock.
+    fn record_lock_delay(&self, request: &LockDelay<'_>) -> Response<bool>;
     /// Counts that a job has started.
     fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply>;
     /// Stores a job's result and deletes its attempt count. Replies whether the token holds the lock.
     fn store_result(&self, request: &StoreResult<'_>) -> Response<bool>;
-    /// Reads a job's result.
-    fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>>;
     /// Reads a scheduled job's record, and the server's clock.
     fn read_record(&self, key: &str) -> Response<RecordReply>;
     /// Stores a scheduled job's record if the token holds the lock, and replies whether it does. A server of a quorum stores it in any
@@ -81,25 +110,24 @@ pub(crate) trait Backend: Send + Sync {
     fn store_record(&self, request: &StoreRecord<'_>) -> Response<bool>;
     /// Deletes a key that is not a lock.
     fn delete(&self, key: &str) -> Response<()>;
+}
 
+/// The connections behind one URL, and what they have revealed about their servers.
+pub(crate) trait Connection: Send + Sync {
     /// Subscribes to notifications about the lock at `key`, until the result is dropped. They go to the client's [`Observer`].
     fn subscribe(&self, key: &str) -> Subscription;
-    /// Like [`Backend::subscribe`], but only if the server has already confirmed the client's subscription.
+    /// Like [`Connection::subscribe`], but only if the server has already confirmed the client's subscription.
     fn join_subscription(&self, key: &str) -> Option<Subscription>;
     /// Returns a replacement for `subscription`, if another node now serves `key`.
     fn move_subscription(&self, _subscription: &Subscription, _key: &str) -> Option<Subscription> {
         None
     }
 
-    /// The address for messages, without credentials.
-    fn address(&self) -> &str;
+    fn traffic(&self) -> &Traffic;
     /// How long a request takes at most while the server is healthy. A client's only server may be allowed longer.
     fn timeout(&self) -> Duration;
     /// Checks the server's health, connecting if necessary.
     fn ping(&self, timeout: Duration) -> Response<Pong>;
-    fn stats(&self) -> ServerStats;
-    /// Completes when no background request is left.
-    fn flushed(&self) -> BoxFuture<'static, ()>;
     /// Deletes the client's registration permanently. On an unreachable server, it expires instead.
     fn unregister(&self) -> BoxFuture<'static, ()>;
     /// Closes the connection once everything that was sent has been answered.
@@ -128,23 +156,6 @@ pub(crate) trait Backend: Send + Sync {
     /// Whether a request would be sent now. Only a member of a quorum is ever skipped.
     fn is_reachable(&self) -> bool {
         true
-    }
-
-    fn reconciliation(&self) -> Option<&dyn Reconciliation> {
-        None
-    }
-    /// Offered if one request can cover all of `keys`.
-    fn multi_lock(&self, _keys: &[&str]) -> Option<&dyn MultiLock> {
-        None
-    }
-    fn exact_keys(&self) -> Option<&dyn ExactKeys> {
-        None
-    }
-    fn rate_limiter(&self) -> Option<&dyn RateLimiter> {
-        None
-    }
-    fn atomic_updates(&self) -> Option<&dyn AtomicUpdates> {
-        None
     }
 }
 

@@ -3,6 +3,7 @@
 mod address_check;
 pub(crate) mod atomic;
 pub(crate) mod binary_key;
+pub(crate) mod capability;
 pub(crate) mod connect;
 #[cfg(feature = "_stores")]
 mod database;
@@ -25,6 +26,7 @@ pub(crate) mod request;
 pub(crate) mod setup;
 pub(crate) mod subscriptions;
 pub(crate) mod token;
+pub(crate) mod traffic;
 pub(crate) mod value;
 pub(crate) mod vote;
 #[cfg(feature = "zookeeper")]

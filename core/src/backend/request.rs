@@ -3,9 +3,6 @@
 use crate::backend::keys::Keys;
 use std::time::Duration;
 
-/// The maximum number of background requests for a server that is down. Further releases are dropped, and those locks expire by TTL.
-pub(crate) const MAX_BACKGROUND_REQUESTS: usize = 10_000;
-
 pub(crate) struct Acquire<'a> {
     pub keys: &'a Keys,
     pub token: &'a str,

@@ -184,10 +184,6 @@ impl Subscription {
         Arc::ptr_eq(&self.subscriptions, subscriptions)
     }
 
-    pub(crate) fn name(&self) -> &str {
-        &self.name
-    }
-
     /// Returns the state, and marks it as seen for [`Subscription::changed`].
     pub(crate) fn observe(&mut self) -> SubscriptionState {
         let current = self.cell.current.locked();

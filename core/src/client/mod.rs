@@ -109,7 +109,7 @@ impl Client {
         let client = self.handle.state()?.clone();
         runtime::run(Box::pin(async move {
             let pings = client.backends.iter().map(|backend| async {
-                let (answer, role, guarded) = match backend.ping(timeout).await {
+                let (answer, role, guarded) = match backend.connection().ping(timeout).await {
                     Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
                     Err(BackendError { cause, code, .. }) => (Err(client.settings.explain(cause)), code, None),
                 };
@@ -149,7 +149,9 @@ impl Client {
     /// client. The result has no lock names, so its size is bounded.
     pub fn stats(&self) -> Stats {
         match self.handle.existing_state() {
-            Some(client) => client.counters.snapshot(client.backends.iter().map(|backend| backend.stats()).collect()),
+            Some(client) => client
+                .counters
+                .snapshot(client.backends.iter().map(|backend| backend.connection().traffic().stats()).collect()),
             None => {
                 let server = |address| ServerStats { address, ..ServerStats::default() };
                 Stats { servers: self.addresses().into_iter().map(server).collect(), ..Stats::default() }

@@ -2,8 +2,8 @@
 
 use super::closing::left_locks::{ExitRelease, LeftLocks};
 use super::{client_state::ClientState, observer::ClientObserver};
-use crate::backend::{connect, registration::Registration, setup::Setup};
-use crate::error::{Error, ErrorKind, Result};
+use crate::backend::{capability::Capability, connect, registration::Registration, setup::Setup};
+use crate::error::{Error, Result};
 use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
 #[cfg(feature = "_tls")]
 use crate::net::tls::{TlsConfig, TlsReloader};
@@ -176,14 +176,12 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
             (Some(_), None) => return Err(Error::invalid("username", "(not shown)", "needs a password on ZooKeeper")),
             _ => {}
         }
-    } else if settings.exact_keys {
-        return Err(unsupported(location, "exact_keys", "Redis or ZooKeeper"));
     }
-    let redis_only =
-        [("confirm_replicas", settings.confirm_replicas > 0), ("restart_guard", settings.restart_guard == Some(true))];
-    redis_only.iter().find(|(_, set)| *set).map_or(Ok(()), |(option, _)| Err(unsupported(location, option, "Redis")))
-}
-
-pub(super) fn unsupported(database: &Location, feature: &str, needs: &str) -> Error {
-    Error::new(ErrorKind::Invalid, format!("{feature} needs {needs}, but this client uses {database}"))
+    let options = [
+        ("exact_keys", settings.exact_keys, Capability::ExactKeys),
+        ("confirm_replicas", settings.confirm_replicas > 0, Capability::ConfirmReplicas),
+        ("restart_guard", settings.restart_guard == Some(true), Capability::RestartGuard),
+    ];
+    let mut in_use = options.into_iter().filter(|(_, is_set, _)| *is_set);
+    in_use.try_for_each(|(option, _, capability)| connect::require(location, capability, option))
 }

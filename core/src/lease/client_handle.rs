@@ -1,11 +1,11 @@
 //! The handle through which primitives reach their client. It outlives a fork, unlike the [`ClientState`] that it creates in each process.
 
-use super::client_config::{ClientConfig, unsupported};
+use super::client_config::ClientConfig;
 use super::client_state::ClientState;
 use super::handle::Lease;
 use super::handle::nesting::Within;
+use crate::backend::{capability::Capability, connect};
 use crate::error::{Error, ErrorKind, Result};
-use crate::net::url::{DatabaseKind, Location};
 use crate::options::{ClientOptions, ClientSettings, HolderId};
 use crate::quorum::context::{ClientContext, closed_error};
 use crate::runtime::{self, PerProcess, interrupt::InterruptMark};
@@ -94,21 +94,9 @@ impl ClientHandle {
         runtime::run(Box::pin(work(state))).await.map_err(|e| e.with_name(name))
     }
 
-    pub(crate) fn require_redis(&self, feature: &str) -> Result<()> {
-        match &self.inner.config.addresses[0].location {
-            database @ Location::Database(_) => Err(unsupported(database, feature, "Redis")),
-            _ => Ok(()),
-        }
-    }
-
-    /// Rejects `feature` if the backend allows only one holder per name.
-    pub(crate) fn require_shared_locks(&self, feature: &str) -> Result<()> {
-        match &self.inner.config.addresses[0].location {
-            database @ Location::Database(url) if url.kind == DatabaseKind::MySql => {
-                Err(unsupported(database, feature, "Redis, PostgreSQL, etcd or ZooKeeper"))
-            }
-            _ => Ok(()),
-        }
+    /// Rejects `feature` unless the backend has this capability.
+    pub(crate) fn require(&self, capability: Capability, feature: &str) -> Result<()> {
+        connect::require(&self.inner.config.addresses[0].location, capability, feature)
     }
 
     /// Closes the client. `idle` is the caller's thread or task, unless that can work under its leases meanwhile.

@@ -164,8 +164,8 @@ impl<L> Drop for Registry<L> {
     fn drop(&mut self) {
         // This never runs in a forked child, which leaks its parent's state instead of touching it.
         for backend in &self.backends {
-            self.process.spawn(backend.unregister());
-            backend.close();
+            self.process.spawn(backend.connection().unregister());
+            backend.connection().close();
         }
         if self.left_locks.awaits_exit() {
             self.process.register(self.left_locks.clone());

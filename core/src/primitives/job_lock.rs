@@ -178,7 +178,7 @@ impl Attempt {
         // A restarted server may have forgotten a reader, and only an acquire is subject to the restart guard.
         if let [backend] = &self.client.backends[..]
             && self.sees_no_readers().await?
-            && backend.restarted_at() < self.started
+            && backend.connection().restarted_at() < self.started
         {
             return Ok(());
         }

@@ -63,7 +63,8 @@ pub(super) async fn acquire(
                 acquire::acquire(client, name.clone(), keys.clone(), settings, since)
             };
             let remaining = wait_deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            let too_short = |time: Duration| !time.is_zero() && client.backends.iter().any(|it| time < it.timeout());
+            let too_short =
+                |time: Duration| !time.is_zero() && client.backends.iter().any(|it| time < it.connection().timeout());
             let used_up = || i != order[0] && remaining.is_some_and(too_short);
             let result = match acquire_one(remaining.map_or(Wait::Forever, Wait::For)).await {
                 // The earlier locks have used up the timeout, so this error does not show that the servers are down.

@@ -4,6 +4,7 @@
 //! lock, and it outlives its process. It may have any token and TTL, because no local deadline depends on them.
 
 use crate::backend::binary_key;
+use crate::backend::capability::Capability;
 use crate::backend::interface::{Backend, using};
 use crate::backend::keys::{self, Keys};
 use crate::backend::request::Release;
@@ -59,7 +60,7 @@ impl PlainLock {
         poll_interval: Duration,
     ) -> Result<PlainLock> {
         if handle.settings().exact_keys {
-            handle.require_redis("a drop-in replacement")?;
+            handle.require(Capability::DropIns, "a drop-in replacement")?;
         }
         if !(1..=MAX_NAMES).contains(&names.len()) {
             let count = format_args!("{} of them", names.len());

@@ -1,5 +1,6 @@
 //! The read-write lock, and the downgrade of a write lease.
 
+use crate::backend::capability::Capability;
 use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::error::{Error, Result};
@@ -30,7 +31,7 @@ pub struct RwLock(Lock);
 
 impl RwLock {
     pub(crate) fn new(handle: &ClientHandle, name: String) -> Result<RwLock> {
-        handle.require_shared_locks("a read-write lock")?;
+        handle.require(Capability::SharedLocks, "a read-write lock")?;
         let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(Mode::Read);
         lock.resolve()?;
         Ok(RwLock(lock))

@@ -1,5 +1,6 @@
 //! The semaphore: a lock with up to N concurrent holders.
 
+use crate::backend::capability::Capability;
 use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::backend::registration::Holder;
@@ -38,7 +39,7 @@ pub struct Semaphore {
 
 impl Semaphore {
     pub(crate) fn new(handle: &ClientHandle, name: String, permits: u32) -> Result<Semaphore> {
-        handle.require_shared_locks("a semaphore")?;
+        handle.require(Capability::SharedLocks, "a semaphore")?;
         if permits == 0 {
             return Err(Error::invalid("permits", permits, "must be at least 1"));
         }

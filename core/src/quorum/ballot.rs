@@ -99,7 +99,7 @@ impl<R: Send + 'static> Ballot<R> {
             // A no is not an objection here: a holder needs only its majority, and the other servers may have been granted to a waiter.
             let others = if self.tally.withheld == backends.len() { Others::Agree } else { Others::Absent };
             let wins = if *starts_lease { elected } else { upheld };
-            if wins(backends.len(), self.yes_voters().map(|i| backends[i].vote(*sent_at)), others) {
+            if wins(backends.len(), self.yes_voters().map(|i| backends[i].connection().vote(*sent_at)), others) {
                 self.tally.yes += std::mem::take(&mut self.tally.withheld);
             }
         }

@@ -136,7 +136,7 @@ impl ClientContext {
     /// Servers issue no fence ahead of the time in a request. That time is too early if the request was delayed, or if a client with a
     /// slow clock sent it before it had read the servers' clocks. The fence could then be below one that the servers have forgotten.
     pub(crate) fn min_fence(&self, sent: Moment) -> u64 {
-        let Some(now_us) = self.backends[0].quorum_time_us() else { return 0 };
+        let Some(now_us) = self.backends[0].connection().quorum_time_us() else { return 0 };
         now_us.saturating_sub(self.clock.now().since(sent).as_micros() as u64 + FENCE_TOLERANCE_US)
     }
 

@@ -87,7 +87,7 @@ impl<'a> Retry<'a> {
         let Some(deadline) = self.deadline.filter(|_| self.cancels_attempts) else { return attempt.await };
         let (backend, started) = (&self.context.backends[0], Instant::now());
         // One timeout is for a new connection, and one for the reply.
-        let deadline = deadline.max(started + backend.timeout() * 2);
+        let deadline = deadline.max(started + backend.connection().timeout() * 2);
         self.context.process.timeout_at(deadline, attempt).await.unwrap_or_else(|| {
             let cause = format!("no answer within {} ms", deadline.duration_since(started).as_millis());
             let report = ServerReport { address: backend.address().to_owned(), cause };
@@ -117,7 +117,8 @@ pub(crate) async fn try_then_wait<T, F: Future<Output = Result<T>>>(
         return Err(first_error);
     }
     // A wait that is shorter than a request may take does not show that the servers are down.
-    let is_short = matches!(wait, Wait::For(left) if context.backends.iter().any(|it| left < it.timeout()));
+    let is_short =
+        matches!(wait, Wait::For(left) if context.backends.iter().any(|it| left < it.connection().timeout()));
     match acquire(wait).await {
         Err(error) if is_short && error.kind() == ErrorKind::Unavailable => Err(first_error),
         result => result,

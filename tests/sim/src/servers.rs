@@ -235,8 +235,12 @@ impl World {
         let locks: Vec<_> = match script {
             "acquire_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
-            "take_tokens" | "take_tokens_combined" | "confirm_replicas" | "inspect" | "holders" => vec![],
-            "read_record" | "store_record" => vec![],
+            "take_tokens"
+            | "take_tokens_combined"
+            | "confirm_replicas"
+            | "inspect"
+            | "read_record"
+            | "store_record" => vec![],
             "read_job" | "sync_job" | "record_lock_delay" | "transfer" | "count" | "compare_and_set" | "fenced_set" => {
                 vec![]
             }

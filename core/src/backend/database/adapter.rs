@@ -3,24 +3,24 @@
 use super::executor::{Body, Executor, Job, Operation, Priority};
 use super::session::whole_ms;
 use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, Snapshot, demand};
-use crate::backend::interface::Backend;
+use crate::backend::capability::Kind;
+use crate::backend::interface::{Backend, Connection, Inspection, Locks, Values};
 use crate::backend::keys::Keys;
 use crate::backend::reply::{
     AcquireReply, AttemptReply, Holders, LockState, MAX_FENCE, NewFence, Owner, Ownership, Pong, RecordReply, Response,
     Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreRecord, StoreResult,
+    Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, LockDelay, Release, StoreRecord, StoreResult,
 };
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscription;
 use crate::backend::token::NO_CLIENT;
+use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::net::endpoint::Endpoint;
-use crate::net::url::DatabaseUrl;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
-use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use std::sync::Arc;
@@ -32,8 +32,11 @@ const LOCKS_PER_READ: usize = 64;
 pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>);
 
 impl<S: DatabaseSession> Adapter<S> {
-    pub(crate) fn create(url: DatabaseUrl, endpoint: Endpoint, setup: &Setup) -> Arc<dyn Backend> {
-        Arc::new(Adapter::<S>(Executor::new(Database::new(url, endpoint, setup.clone()))))
+    pub(crate) const KIND: Kind = Kind { capabilities: S::CAPABILITIES, create: Self::create };
+
+    fn create(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
+        let create = |endpoint| Arc::new(Adapter::<S>(Executor::new(Database::new(endpoint, setup.clone())))) as _;
+        endpoints.into_iter().map(create).collect()
     }
 
     fn run<T: Send + 'static, F: DbFuture<T> + 'static>(&self, op: Operation, body: impl Body<S, F>) -> Response<T> {
@@ -43,10 +46,6 @@ impl<S: DatabaseSession> Adapter<S> {
     fn with_snapshot<T: 'static>(&self, keys: &Keys, read: impl FnOnce(Snapshot) -> T + Send + 'static) -> Response<T> {
         let operation = Operation::on_key(&keys.lock);
         Box::pin(self.run(operation, |session, op| async move { session.inspect(&op.key).await }).map_ok(read))
-    }
-
-    fn read(&self, key: &str) -> Response<Option<Vec<u8>>> {
-        self.run(Operation::on_key(key), |session, op| async move { session.read(&op.key).await })
     }
 }
 
@@ -69,6 +68,12 @@ fn release_job<S: DatabaseSession>(Release { keys, token, delay }: Release<'_>, 
 }
 
 impl<S: DatabaseSession> Backend for Adapter<S> {
+    fn connection(&self) -> &dyn Connection {
+        self
+    }
+}
+
+impl<S: DatabaseSession> Locks for Adapter<S> {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
         let (ttl, label) = (whole_ms(request.ttl), request.label.to_owned());
         S::expect_acquire(&self.0.database, ttl);
@@ -160,14 +165,9 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
             session.evict(&op.key, fence).await.map(|()| true)
         })
     }
+}
 
-    fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
-        let (key, value) = (key.to_owned(), format!("{} {}", grant.token, delay.as_millis()));
-        self.run(by_holder(grant), move |session, op| async move {
-            session.write(&key, value.as_bytes(), whole_ms(ttl), Some(op.contender())).await
-        })
-    }
-
+impl<S: DatabaseSession> Inspection for Adapter<S> {
     fn inspect(&self, keys: &Keys) -> Response<LockState> {
         self.with_snapshot(keys, lock_state)
     }
@@ -203,9 +203,18 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         let job = Job::<S>::new(Operation::on_key(&prefix), |session, op| async move { session.scan(&op.key).await });
         Box::pin(self.0.started().run_uncounted(job).map_ok(|keys| Scanned { keys, commands: 1 }))
     }
+}
 
-    fn read_string(&self, key: &str) -> Response<Option<String>> {
-        Box::pin(self.read(key).map_ok(|value| Some(String::from_utf8_lossy(&value?).into_owned())))
+impl<S: DatabaseSession> Values for Adapter<S> {
+    fn read(&self, key: &str) -> Response<Option<Vec<u8>>> {
+        self.run(Operation::on_key(key), |session, op| async move { session.read(&op.key).await })
+    }
+
+    fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
+        let (key, value) = (key.to_owned(), format!("{} {}", grant.token, delay.as_millis()));
+        self.run(by_holder(grant), move |session, op| async move {
+            session.write(&key, value.as_bytes(), whole_ms(ttl), Some(op.contender())).await
+        })
     }
 
     /// Only the lock's holder counts, so the read and the write need not be atomic.
@@ -240,10 +249,6 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         })
     }
 
-    fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>> {
-        self.read(&keys.result)
-    }
-
     fn read_record(&self, key: &str) -> Response<RecordReply> {
         self.run(Operation::on_key(key), |session, op| async move {
             let (value, time_us) = session.read_with_time(&op.key).await?;
@@ -264,7 +269,9 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
             session.write(&op.key, b"", Duration::ZERO, None).await.map(drop)
         })
     }
+}
 
+impl<S: DatabaseSession> Connection for Adapter<S> {
     fn subscribe(&self, _key: &str) -> Subscription {
         self.0.started().connector.subscriptions.add_subscriber(&self.0.database.setup.channel)
     }
@@ -273,8 +280,8 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         self.0.connector.subscriptions.join_if_confirmed(&self.0.database.setup.channel)
     }
 
-    fn address(&self) -> &str {
-        &self.0.address
+    fn traffic(&self) -> &Traffic {
+        &self.0.traffic
     }
 
     fn timeout(&self) -> Duration {
@@ -288,17 +295,8 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         )
     }
 
-    fn stats(&self) -> ServerStats {
-        self.0.stats()
-    }
-
     fn awaits_late_reply(&self) -> bool {
         self.0.late_calls.count() > 0
-    }
-
-    fn flushed(&self) -> BoxFuture<'static, ()> {
-        let executor = self.0.clone();
-        Box::pin(async move { executor.background.wait().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {

@@ -10,13 +10,12 @@ use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResu
 use crate::backend::recent_releases::RecentReleases;
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
-use crate::backend::request::MAX_BACKGROUND_REQUESTS;
+use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::{WaitGroup, WaitGuard};
-use crate::stats::{Counter, ServerStats};
 use futures_util::TryFutureExt;
 use std::any::Any;
 use std::sync::{Arc, Mutex};
@@ -101,7 +100,7 @@ impl<S: DatabaseSession> Job<S> {
 
 pub(super) struct Executor<S> {
     pub database: Arc<Database>,
-    pub address: String,
+    pub traffic: Traffic,
     pub connector: Connector<S>,
     connector_task: Mutex<Option<Task<()>>>,
     /// Keeps the operations of one token or key in order.
@@ -111,19 +110,16 @@ pub(super) struct Executor<S> {
     renewal_permits: Arc<Semaphore>,
     /// For urgent operations, while the ordinary permits are taken.
     spare_permits: Arc<Semaphore>,
-    pub background: WaitGroup,
     background_by_key: WeakMap<WaitGroup>,
     /// The calls that are past their timeout, and wait for a late result.
     pub late_calls: WaitGroup,
     pub recent_releases: Mutex<RecentReleases>,
-    calls: Counter,
-    failures: Counter,
 }
 
 impl<S: DatabaseSession> Executor<S> {
     pub(super) fn new(database: Arc<Database>) -> Arc<Executor<S>> {
         Arc::new(Executor {
-            address: database.endpoint.address.location.to_string(),
+            traffic: Traffic::new(&database.endpoint),
             connector: Connector::new(database.clone()),
             database,
             connector_task: Mutex::default(),
@@ -131,12 +127,9 @@ impl<S: DatabaseSession> Executor<S> {
             permits: Arc::new(Semaphore::new(S::IN_FLIGHT)),
             renewal_permits: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
             spare_permits: Arc::new(Semaphore::new(S::IN_FLIGHT.div_ceil(4))),
-            background: WaitGroup::default(),
             background_by_key: WeakMap::default(),
             late_calls: WaitGroup::default(),
             recent_releases: Mutex::new(RecentReleases::new(1)),
-            calls: Counter::default(),
-            failures: Counter::default(),
         })
     }
 
@@ -147,7 +140,7 @@ impl<S: DatabaseSession> Executor<S> {
             let this = self.clone();
             *task = Some(self.database.start(async move {
                 let write = || this.write_registration(registration::TTL);
-                let register = || this.database.setup.registration.maintain(&this.address, write);
+                let register = || this.database.setup.registration.maintain(&this.traffic.address, write);
                 this.connector.run(|| async { _ = tokio::join!(register(), this.repeat_releases()) }).await;
             }));
         }
@@ -156,7 +149,7 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Runs a job whose body returns `T`. If it fails, it is retried in the background for about `retry_for`.
     pub(super) fn run<T: Any>(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> Response<T> {
-        self.calls.add(1);
+        self.traffic.calls.add(1);
         Box::pin(self.call_or_spawn(job, retry_for).map_ok(downcast))
     }
 
@@ -167,21 +160,21 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Runs a job in the background until the server has answered, for about `retry_for` at most.
     pub(super) fn spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Duration) {
-        let (process, deadline) = (self.database.endpoint.process, Instant::now() + retry_for);
-        if self.background.count() >= MAX_BACKGROUND_REQUESTS && self.connector.is_down() {
-            return;
-        }
-        let of_key = self.background_by_key.get_or_default(&job.operation.key);
-        let guards = (self.background.enter(), process.background.enter(), of_key.enter(), of_key);
-        process.spawn(async move {
-            let _guards = guards;
-            while self.call(&job).await.is_err_and(|error| !error.permanent)
-                && Instant::now() < deadline
-                && !self.connector.is_closed()
-            {
-                let _ = timeout(AFTER_FAILURE.1, self.connector.changed()).await;
+        let (this, deadline) = (self.clone(), Instant::now() + retry_for);
+        let start = || {
+            let of_key = self.background_by_key.get_or_default(&job.operation.key);
+            let guard = (of_key.enter(), of_key);
+            async move {
+                let _guard = guard;
+                while this.call(&job).await.is_err_and(|error| !error.permanent)
+                    && Instant::now() < deadline
+                    && !this.connector.is_closed()
+                {
+                    let _ = timeout(AFTER_FAILURE.1, this.connector.changed()).await;
+                }
             }
-        });
+        };
+        self.traffic.spawn(|| self.connector.is_down(), start);
     }
 
     /// Repeats the latest releases, one at a time.
@@ -207,10 +200,6 @@ impl<S: DatabaseSession> Executor<S> {
         Ok(Pong { round_trip: sent.elapsed(), role: String::new(), guarded: None })
     }
 
-    pub(super) fn stats(&self) -> ServerStats {
-        ServerStats { address: self.address.clone(), calls: self.calls.get(), failures: self.failures.get() }
-    }
-
     /// Writes the client's registration, or deletes it if `ttl` is zero.
     pub(super) async fn write_registration(self: &Arc<Self>, ttl: Duration) -> DbResult<()> {
         let registration = &self.database.setup.registration;
@@ -224,9 +213,9 @@ impl<S: DatabaseSession> Executor<S> {
     pub(super) fn close(self: Arc<Self>) {
         let process = self.database.endpoint.process;
         // An exiting process waits for the connection to be closed properly, or MySQL would log it as aborted.
-        let closing = (self.background.count() == 0).then(|| process.background.enter());
+        let closing = (self.traffic.background.count() == 0).then(|| process.background.enter());
         process.spawn(async move {
-            let _ = timeout(self.database.abandon_after(), self.background.wait()).await;
+            let _ = timeout(self.database.abandon_after(), self.traffic.background.wait()).await;
             self.connector.close().await;
             self.connector_task.locked().take();
             drop(closing);
@@ -235,7 +224,7 @@ impl<S: DatabaseSession> Executor<S> {
 
     async fn call_or_spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> DbResult<Output> {
         self.call(&job).await.inspect_err(|_| {
-            self.failures.add(1);
+            self.traffic.failures.add(1);
             retry_for.inspect(|time| self.spawn(job, *time));
         })
     }
@@ -268,7 +257,7 @@ impl<S: DatabaseSession> Executor<S> {
             session.move_watch.before_new_lease().await;
         }
         // This follows the login, because the releases wait for the same connection.
-        if matches!(operation.priority, Priority::NewLease) && self.background.count() > 0 {
+        if matches!(operation.priority, Priority::NewLease) && self.traffic.background.count() > 0 {
             let releases = self.background_by_key.get_or_default(&operation.key);
             let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }

@@ -5,6 +5,7 @@
 //! read-write locks all follow from this rule.
 
 use super::{Database, DbFuture, Node};
+use crate::backend::capability::Capability;
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
 use futures_util::future::{BoxFuture, try_join_all};
@@ -97,6 +98,7 @@ pub(crate) struct Snapshot {
 
 /// One connection to a database. Every operation must be idempotent. An error without a `code` ends the connection.
 pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
+    const CAPABILITIES: &[Capability] = &[Capability::SharedLocks];
     /// How many operations may be in flight, not counting renewals.
     const IN_FLIGHT: usize = 16;
     const RENEWALS_IN_FLIGHT: usize = Self::IN_FLIGHT;

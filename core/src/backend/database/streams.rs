@@ -37,9 +37,12 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn new(url: DatabaseUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
+    pub(crate) fn new(endpoint: Endpoint, setup: Setup) -> Arc<Database> {
+        let Location::Database(url) = endpoint.address.location.clone() else {
+            unreachable!("the URL selects the backend")
+        };
         let (nodes, timeout) = (Nodes::new(&url), CallTimeout::new(&setup.settings));
-        Arc::new(Database { nodes, timeout, url, endpoint, setup, backend_state: Default::default() })
+        Arc::new(Database { nodes, timeout, url: *url, endpoint, setup, backend_state: Default::default() })
     }
 
     /// The URL's entry for a node.

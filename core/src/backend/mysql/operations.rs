@@ -7,6 +7,7 @@ use super::pool::Pool;
 use super::queue::{POLL_INTERVAL, Queue};
 use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
 use super::{pool, sessions, wire};
+use crate::backend::capability::Capability;
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
     ignore_server_error,
@@ -193,6 +194,7 @@ impl MySql {
 }
 
 impl DatabaseSession for MySql {
+    const CAPABILITIES: &[Capability] = &[];
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(MySql, Driver)> {

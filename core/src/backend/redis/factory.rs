@@ -7,14 +7,21 @@ use super::link::Link;
 use super::restart_guard::{Members, RestartGuard};
 use super::sender::Redis;
 use super::server::Server;
+use crate::backend::capability::{Capability, Kind};
 use crate::backend::interface::Backend;
 use crate::backend::recent_releases::RecentReleases;
 use crate::backend::setup::Setup;
 use crate::net::endpoint::Endpoint;
 use std::sync::{Arc, Mutex, Weak};
 
+pub(crate) const KIND: Kind = {
+    use Capability::*;
+    let capabilities = &[SharedLocks, ExactKeys, DropIns, RateLimits, AtomicUpdates, RestartGuard, ConfirmReplicas];
+    Kind { capabilities, create: backends }
+};
+
 /// Creates the servers of a quorum, or a single deployment, which may turn out to be a cluster.
-pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
+fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
     let (members, in_quorum) = (Arc::new(Members::new(&setup.settings, endpoints.len())), endpoints.len() > 1);
     let count = endpoints.len();
     let create = |(index, endpoint): (usize, Endpoint)| {
@@ -39,15 +46,7 @@ pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn B
                 Arc::new(Cluster::new(connector, setup.clone(), on_change))
             };
             let (recent_releases, repeating) = (Mutex::new(RecentReleases::new(count)), Mutex::default());
-            Redis {
-                link,
-                setup: setup.clone(),
-                in_quorum,
-                members: members.clone(),
-                process,
-                recent_releases,
-                repeating,
-            }
+            Redis { link, setup: setup.clone(), in_quorum, process, recent_releases, repeating }
         }) as Arc<dyn Backend>
     };
     endpoints.into_iter().enumerate().map(create).collect()

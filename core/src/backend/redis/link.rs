@@ -3,18 +3,14 @@
 use super::connection::dedicated::DedicatedConnection;
 use super::reply::Reply;
 use super::script::Call;
-use crate::backend::reply::{Pong, Response, Scanned};
-use crate::backend::subscriptions::Subscription;
-use crate::backend::vote::Vote;
+use crate::backend::interface::Connection;
+use crate::backend::reply::{Response, Scanned};
 use crate::error::backend::BackendError;
-use crate::runtime::clock::Moment;
-use crate::stats::ServerStats;
-use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Delivers calls to the server that has their keys. The defaults suit a server that has all keys.
-pub(crate) trait Link: Send + Sync {
+pub(crate) trait Link: Connection {
     /// Runs a call within its timeout.
     fn run(&self, call: Arc<Call>) -> Response<Reply>;
     /// Sends a call in the background until the server has answered it, for about `retry_for`.
@@ -30,23 +26,7 @@ pub(crate) trait Link: Send + Sync {
     fn allows_multi_lock(&self, _keys: &[&str]) -> bool {
         true
     }
-
-    // The remaining methods implement the `Backend` methods of the same name, which document them.
-    fn subscribe(&self, channel: &str, key: &str) -> Subscription;
-    fn join_subscription(&self, channel: &str, key: &str) -> Option<Subscription>;
-    fn move_subscription(&self, _subscription: &Subscription, _key: &str) -> Option<Subscription> {
-        None
-    }
+    /// Lists the keys that start with `prefix`.
     fn scan(&self, prefix: String) -> Response<Scanned>;
-    fn address(&self) -> &str;
-    fn timeout(&self) -> Duration;
-    fn ping(&self, timeout: Duration) -> Response<Pong>;
-    fn stats(&self) -> ServerStats;
-    fn flushed(&self) -> BoxFuture<'static, ()>;
-    fn unregister(&self) -> BoxFuture<'static, ()>;
-    fn close(&self);
-    fn restarted_at(&self) -> Moment;
-    fn old_primary_in_use_for(&self) -> Duration;
-    fn vote(&self, sent: Moment) -> Vote;
-    fn is_reachable(&self) -> bool;
+    fn is_closed(&self) -> bool;
 }

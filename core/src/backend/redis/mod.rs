@@ -26,4 +26,4 @@ mod sender;
 mod sentinel;
 mod server;
 
-pub(super) use factory::backends;
+pub(super) use factory::KIND;

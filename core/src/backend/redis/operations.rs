@@ -5,25 +5,21 @@ use super::priority::Priority;
 use super::script::{self as lua, Call, Script};
 use super::sender::Redis;
 use crate::backend::atomic::AtomicUpdates;
-use crate::backend::interface::{Backend, ExactKeys, MultiLock, Reconciliation};
+use crate::backend::interface::{Backend, Connection, ExactKeys, Inspection, Locks, MultiLock, Reconciliation, Values};
 use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
-    AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, Pong, RecordReply,
+    AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, RecordReply,
     Response, Scanned, Waiters,
 };
 use crate::backend::request::{
     Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreRecord,
     StoreResult,
 };
-use crate::backend::subscriptions::Subscription;
-use crate::backend::vote::Vote;
-use crate::runtime::clock::{Clock, Moment, SystemClock};
+use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
-use crate::stats::ServerStats;
 use futures_util::TryFutureExt;
-use futures_util::future::BoxFuture;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -78,11 +74,37 @@ impl Redis {
         if self.has_defaults() && delay.is_zero() {
             return call;
         }
-        call.with((self.handoff(), delay.as_millis(), self.quorum_time_us()))
+        call.with((self.handoff(), delay.as_millis(), self.link.quorum_time_us()))
     }
 }
 
 impl Backend for Redis {
+    fn connection(&self) -> &dyn Connection {
+        &*self.link
+    }
+
+    fn reconciliation(&self) -> Option<&dyn Reconciliation> {
+        Some(self)
+    }
+
+    fn multi_lock(&self, keys: &[&str]) -> Option<&dyn MultiLock> {
+        (self.link.allows_multi_lock(keys) && !self.setup.settings.exact_keys).then_some(self)
+    }
+
+    fn exact_keys(&self) -> Option<&dyn ExactKeys> {
+        Some(self)
+    }
+
+    fn rate_limiter(&self) -> Option<&dyn RateLimiter> {
+        Some(self)
+    }
+
+    fn atomic_updates(&self) -> Option<&dyn AtomicUpdates> {
+        Some(self)
+    }
+}
+
+impl Locks for Redis {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
         let &Acquire { keys, token, ttl, proposal_us, label, if_busy, new_lease_ttl, background, .. } = request;
         let enqueue = match if_busy {
@@ -96,7 +118,7 @@ impl Backend for Redis {
         let mut call = if !self.has_defaults() || proposal_us != 0 {
             // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
             let inquire = self.in_quorum;
-            call.with((label, enqueue, self.handoff(), inquire, proposal_us, self.quorum_time_us()))
+            call.with((label, enqueue, self.handoff(), inquire, proposal_us, self.link.quorum_time_us()))
         } else if matches!(if_busy, IfBusy::Return) {
             call.with(Some(label).filter(|label| !label.is_empty()))
         } else {
@@ -168,12 +190,12 @@ impl Backend for Redis {
         let Grant { keys, token, fence, label } = grant;
         let call = fenced(by_mode(keys, &lua::ADOPT, &lua::SHARED_ADOPT), keys, keys.all());
         let call = call.with((token, fence, new_token, ttl.as_millis(), label));
-        self.send(call.with((self.handoff(), self.quorum_time_us())), decode::succeeded)
+        self.send(call.with((self.handoff(), self.link.quorum_time_us())), decode::succeeded)
     }
 
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence> {
         let call = fenced(by_mode(keys, &lua::NEXT_FENCE, &lua::SHARED_NEXT_FENCE), keys, first_keys(keys, 3));
-        self.send(call.with((proposal_us, self.quorum_time_us())), decode::new_fence)
+        self.send(call.with((proposal_us, self.link.quorum_time_us())), decode::new_fence)
     }
 
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool> {
@@ -183,14 +205,11 @@ impl Backend for Redis {
             keys,
             handoff_keys(keys).chain(delay_key),
         );
-        self.send(call.with((fence, self.handoff(), placeholder, self.quorum_time_us())), decode::succeeded)
+        self.send(call.with((fence, self.handoff(), placeholder, self.link.quorum_time_us())), decode::succeeded)
     }
+}
 
-    fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
-        let call = Call::new(&lua::RECORD_LOCK_DELAY, [&grant.keys.lock, key]);
-        self.send(call.with((grant.token, ttl.as_millis(), delay.as_millis())), decode::succeeded)
-    }
-
+impl Inspection for Redis {
     fn inspect(&self, keys: &Keys) -> Response<LockState> {
         self.send(fenced(&lua::INSPECT, keys, keys.all()), decode::lock_state)
     }
@@ -206,9 +225,18 @@ impl Backend for Redis {
     fn scan(&self, prefix: String) -> Response<Scanned> {
         self.link.scan(prefix)
     }
+}
 
-    fn read_string(&self, key: &str) -> Response<Option<String>> {
-        self.send(Call::new(&lua::READ_STRING, [key]), |reply| Ok(reply.text(0)))
+impl Values for Redis {
+    fn read(&self, key: &str) -> Response<Option<Vec<u8>>> {
+        let mut call = Call::command("GET", &[key]);
+        call.at_most_once = false;
+        self.send(call, |reply| Ok(decode::bytes(&reply.value)))
+    }
+
+    fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
+        let call = Call::new(&lua::RECORD_LOCK_DELAY, [&grant.keys.lock, key]);
+        self.send(call.with((grant.token, ttl.as_millis(), delay.as_millis())), decode::succeeded)
     }
 
     fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply> {
@@ -224,12 +252,6 @@ impl Backend for Redis {
         self.send(call.with((grant.token, ttl.as_millis(), value)), decode::succeeded)
     }
 
-    fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>> {
-        let mut call = Call::command("GET", &[&keys.result]);
-        call.at_most_once = false;
-        self.send(call, |reply| Ok(decode::bytes(&reply.value)))
-    }
-
     fn read_record(&self, key: &str) -> Response<RecordReply> {
         self.send(Call::new(&lua::READ_RECORD, [key]), decode::record)
     }
@@ -242,93 +264,12 @@ impl Backend for Redis {
     fn delete(&self, key: &str) -> Response<()> {
         self.send(Call::command("DEL", &[key]), |_| Ok(()))
     }
-
-    fn subscribe(&self, key: &str) -> Subscription {
-        self.link.subscribe(&self.setup.channel, key)
-    }
-
-    fn join_subscription(&self, key: &str) -> Option<Subscription> {
-        self.link.join_subscription(&self.setup.channel, key)
-    }
-
-    fn move_subscription(&self, subscription: &Subscription, key: &str) -> Option<Subscription> {
-        self.link.move_subscription(subscription, key)
-    }
-
-    fn address(&self) -> &str {
-        self.link.address()
-    }
-
-    fn timeout(&self) -> Duration {
-        self.link.timeout()
-    }
-
-    fn ping(&self, timeout: Duration) -> Response<Pong> {
-        self.link.ping(timeout)
-    }
-
-    fn stats(&self) -> ServerStats {
-        self.link.stats()
-    }
-
-    fn flushed(&self) -> BoxFuture<'static, ()> {
-        self.link.flushed()
-    }
-
-    fn unregister(&self) -> BoxFuture<'static, ()> {
-        self.link.unregister()
-    }
-
-    fn close(&self) {
-        *self.repeating.locked() = None;
-        self.link.close();
-    }
-
-    fn restarted_at(&self) -> Moment {
-        self.link.restarted_at()
-    }
-
-    fn old_primary_in_use_for(&self) -> Duration {
-        self.link.old_primary_in_use_for()
-    }
-
-    fn vote(&self, sent: Moment) -> Vote {
-        self.link.vote(sent)
-    }
-
-    fn quorum_time_us(&self) -> Option<u64> {
-        self.members.time_us()
-    }
-
-    fn is_reachable(&self) -> bool {
-        self.link.is_reachable()
-    }
-
-    fn reconciliation(&self) -> Option<&dyn Reconciliation> {
-        Some(self)
-    }
-
-    fn multi_lock(&self, keys: &[&str]) -> Option<&dyn MultiLock> {
-        (self.link.allows_multi_lock(keys) && !self.setup.settings.exact_keys).then_some(self)
-    }
-
-    fn exact_keys(&self) -> Option<&dyn ExactKeys> {
-        Some(self)
-    }
-
-    fn rate_limiter(&self) -> Option<&dyn RateLimiter> {
-        Some(self)
-    }
-
-    fn atomic_updates(&self) -> Option<&dyn AtomicUpdates> {
-        Some(self)
-    }
 }
 
 impl Reconciliation for Redis {
     fn yield_grant(&self, Grant { keys, token, fence, .. }: Grant<'_>, ticket: i64) -> Response<(AcquireReply, bool)> {
         let call = fenced(by_mode(keys, &lua::YIELD_GRANT, &lua::SHARED_YIELD_GRANT), keys, handoff_keys(keys));
-        self.send(call.with((token, fence, ticket, self.handoff(), self.quorum_time_us())), |reply| {
+        self.send(call.with((token, fence, ticket, self.handoff(), self.link.quorum_time_us())), |reply| {
             let resent = reply.resent;
             Ok((decode::acquire(reply)?, resent))
         })

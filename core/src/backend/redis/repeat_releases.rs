@@ -49,7 +49,7 @@ impl Redis {
 
 async fn repeat(backend: Weak<Redis>, mut releases: VecDeque<Released>) {
     sleep(DELAY).await;
-    while let Some(backend) = backend.upgrade().filter(|_| !releases.is_empty()) {
+    while let Some(backend) = backend.upgrade().filter(|it| !releases.is_empty() && !it.link.is_closed()) {
         let count = releases.len().min(BATCH);
         let results = join_all(releases.drain(..count).map(|released| backend.repeat_release(released))).await;
         drop(backend);

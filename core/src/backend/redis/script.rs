@@ -97,7 +97,6 @@ scripts! {
     CONFIRM_REPLICAS = "confirm_replicas.lua", Other, ScriptResult;
     INSPECT = "inspect.lua", Other, ScriptResult;
     WAITERS = "waiters.lua", Other, ScriptResult;
-    READ_STRING = "read_string.lua", Other, ScriptResult;
     RECORD_LOCK_DELAY = "record_lock_delay.lua", Holder, ScriptResult;
     COUNT_ATTEMPT = "count_attempt.lua", Holder, ScriptResult;
     STORE_RESULT = "store_result.lua", Holder, ScriptResult, grants: true;

@@ -3,7 +3,6 @@
 use super::link::Link;
 use super::replicas;
 use super::reply::Reply;
-use super::restart_guard::Members;
 use super::script::Call;
 use crate::backend::recent_releases::RecentReleases;
 use crate::backend::reply::Response;
@@ -18,7 +17,6 @@ pub(super) struct Redis {
     pub setup: Setup,
     /// Whether it is one of several servers.
     pub in_quorum: bool,
-    pub members: Arc<Members>,
     pub process: &'static Process,
     pub recent_releases: Mutex<RecentReleases>,
     /// The task that repeats them after a restart or a failover.

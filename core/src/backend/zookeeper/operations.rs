@@ -3,6 +3,7 @@
 use super::layout::key_of;
 use super::login::log_in;
 use super::session::{ClientState, Session};
+use crate::backend::capability::Capability;
 use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Node, Snapshot};
 use crate::backend::reply::AcquireReply;
 use crate::runtime::clock::{Clock, SystemClock};
@@ -13,6 +14,7 @@ use std::time::Duration;
 const CLOCK_VALID_FOR: Duration = Duration::from_secs(60);
 
 impl DatabaseSession for Arc<Session> {
+    const CAPABILITIES: &[Capability] = &[Capability::SharedLocks, Capability::ExactKeys];
     const HAS_EQUAL_NODES: bool = true;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {

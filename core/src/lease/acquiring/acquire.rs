@@ -102,8 +102,10 @@ impl AcquireState<'_> {
             let was_valid = sent.elapsed() < self.settings.validity(&self.client.settings);
             if failed.reason == AttemptFailure::ConfirmedTooLate && was_valid && self.attempts == 1 {
                 drop(failed);
-                let rollback = join_all(self.client.backends.iter().map(|backend| backend.flushed()));
-                let _ = tokio::time::timeout(self.client.backends[0].timeout(), rollback).await;
+                let rollback = join_all(
+                    self.client.backends.iter().map(|backend| backend.connection().traffic().background.wait()),
+                );
+                let _ = tokio::time::timeout(self.client.backends[0].connection().timeout(), rollback).await;
                 continue;
             }
             if !matches!(failed.reason, AttemptFailure::Busy { .. }) || failed.round.finds_holder().await {
@@ -235,9 +237,13 @@ impl AcquireState<'_> {
     /// Subscribes to each server's notifications, if the lock is `contended` or the client is already subscribed on a majority.
     fn subscribe(&self, contended: bool) -> Option<Vec<Subscription>> {
         let (key, backends) = (&self.keys.lock, &self.client.backends);
-        let existing: PerServer<_> = backends.iter().map(|backend| backend.join_subscription(key)).collect();
+        let existing: PerServer<_> =
+            backends.iter().map(|backend| backend.connection().join_subscription(key)).collect();
         let subscribed = existing.iter().flatten().count() >= votes::majority(backends.len());
-        let all = existing.into_iter().zip(backends).map(|(it, backend)| it.unwrap_or_else(|| backend.subscribe(key)));
+        let all = existing
+            .into_iter()
+            .zip(backends)
+            .map(|(it, backend)| it.unwrap_or_else(|| backend.connection().subscribe(key)));
         (contended || subscribed).then(|| all.collect())
     }
 
@@ -246,7 +252,7 @@ impl AcquireState<'_> {
         self.count_attempt();
         let if_busy = if self.polling { IfBusy::Poll } else { IfBusy::Return };
         let run = || Round::start(self.client, self.keys, self.settings, if_busy).run(self.wait_deadline);
-        let has_time = || self.client.backends[0].quorum_time_us().is_some();
+        let has_time = || self.client.backends[0].connection().quorum_time_us().is_some();
         let sent_time = has_time();
         let mut granted = run().await?;
         if sent_time && !has_time() {

@@ -173,7 +173,7 @@ impl Round {
     fn on_reply(&mut self, server: usize, reply: Reply) {
         // Refresh every vote, because a server that has just connected may have evidence about the others.
         for (i, backend) in self.client.backends.iter().enumerate() {
-            self.agreement.set_vote(i, backend.vote(self.started));
+            self.agreement.set_vote(i, backend.connection().vote(self.started));
         }
         // A reader keeps the fence of the last writer.
         if self.keys.mode != Mode::Read && self.agreement.fence().is_none() {

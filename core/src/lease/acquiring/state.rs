@@ -99,7 +99,8 @@ impl<'a> AcquireState<'a> {
     pub(super) fn outage_tolerated_until(&self, since: Option<Moment>) -> Option<Moment> {
         let since = since.filter(|_| self.wait_deadline.is_none())?;
         // A single server that has restarted lets its holders go first, so the outage counts from the restart.
-        let restarted_at = if let [single] = &self.client.backends[..] { single.restarted_at() } else { Moment(0) };
+        let restarted_at =
+            if let [single] = &self.client.backends[..] { single.connection().restarted_at() } else { Moment(0) };
         Some(since.max(restarted_at) + self.settings.ttl)
     }
 

@@ -118,19 +118,23 @@ impl ClientState {
         drop(guard);
         let still_held = self.leases_where(HeldLock::held).len();
         // Background requests are already on their way, so they get only as long as a healthy server takes.
-        let timeout = self.backends.iter().map(|backend| backend.timeout()).max().unwrap_or_default();
+        let timeout = self.backends.iter().map(|backend| backend.connection().timeout()).max().unwrap_or_default();
         let flushed = async {
             let _ = tokio::time::timeout(timeout.max(MIN_TIME_TO_UNDO), self.wait_idle(still_held)).await;
-            let _ = tokio::time::timeout(timeout, join_all(self.backends.iter().map(|it| it.flushed()))).await;
+            let _ = tokio::time::timeout(
+                timeout,
+                join_all(self.backends.iter().map(|it| it.connection().traffic().background.wait())),
+            )
+            .await;
         };
         // A lock that stays taken still needs its connection, and the registration that names its holder.
         let disconnects = still_held == 0 && !self.left_locks.awaits_holder() && self.completions.count() == 0;
         let unused = || self.backends.iter().filter(|_| disconnects);
-        let unregistered = join_all(unused().map(|backend| backend.unregister()));
+        let unregistered = join_all(unused().map(|backend| backend.connection().unregister()));
         let _ = join(flushed, tokio::time::timeout(timeout, unregistered)).await;
         if disconnects {
             self.advance_to(Stage::Disconnected);
-            self.backends.iter().for_each(|backend| backend.close());
+            self.backends.iter().for_each(|backend| backend.connection().close());
         }
     }
 

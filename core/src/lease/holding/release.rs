@@ -168,7 +168,8 @@ impl HeldLock {
             let lock = self.clone();
             self.client.process.spawn(async move {
                 // A release that failed is retried, which needs the connections too.
-                join_all(lock.client.backends.iter().map(|backend| backend.flushed())).await;
+                join_all(lock.client.backends.iter().map(|backend| backend.connection().traffic().background.wait()))
+                    .await;
                 lock.client.left_locks.remove(&lock.token);
             });
         }

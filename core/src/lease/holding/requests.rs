@@ -20,7 +20,8 @@ impl HeldLock {
     pub(super) async fn maintain(self: &Arc<Self>, request: Request) -> Result<()> {
         let _sending = self.sending.lock().await;
         // After a restart or a failover, the only server may have the lock but not its last extension.
-        let may_be_short = || matches!(&self.client.backends[..], [only] if only.restarted_at() > self.acquired_at);
+        let may_be_short =
+            || matches!(&self.client.backends[..], [only] if only.connection().restarted_at() > self.acquired_at);
         let ballot = match request {
             Request::Renew if self.validity().renew => self.send_extend(None, true).await?,
             Request::Check if !may_be_short() => self.confirm().await?,
@@ -96,7 +97,7 @@ impl HeldLock {
     /// Fails if the lock expires on an old primary that other clients may still use. An extension on the new one does not keep them out.
     fn ensure_outlasts_old_primary(&self) -> Result<()> {
         let [only] = &self.client.backends[..] else { return Ok(()) };
-        let in_use_for = only.old_primary_in_use_for();
+        let in_use_for = only.connection().old_primary_in_use_for();
         if in_use_for.is_zero() || self.remaining() >= in_use_for {
             return Ok(());
         }

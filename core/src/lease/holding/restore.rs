@@ -50,7 +50,7 @@ impl HeldLock {
     /// Whether a client's only server has restarted since it last confirmed the lock. Otherwise a missing lock was taken away, and must
     /// not be restored.
     fn only_server_restarted(&self) -> bool {
-        matches!(&self.client.backends[..], [only] if only.restarted_at() > self.validity().confirmed_at)
+        matches!(&self.client.backends[..], [only] if only.connection().restarted_at() > self.validity().confirmed_at)
     }
 
     /// Restores the lock after a restart, for a last write when the watchdog has stopped. The release must not have been sent yet.
@@ -144,8 +144,8 @@ impl HeldLock {
         });
         if !queued {
             // Nobody relies on what a recently restarted server had before its restart, so we may replace an older holder there.
-            let recent = single || backend.vote(self.client.clock.now()) != Vote::Full;
-            let restarted = recent && backend.restarted_at() > self.acquired_at;
+            let recent = single || backend.connection().vote(self.client.clock.now()) != Vote::Full;
+            let restarted = recent && backend.connection().restarted_at() > self.acquired_at;
             let result = using(backend.reconciliation(), |it| it.restore(self.grant(), ttl, restarted)).await;
             let restored = result == Ok(true);
             if restarted {
@@ -165,9 +165,9 @@ impl HeldLock {
     /// Takes the server's lock if it is free, and otherwise joins its queue at the front.
     async fn take_from_rivals(self: &Arc<Self>, server: usize, ttl: Duration) {
         let backend = &self.client.backends[server];
-        let mut subscription = backend.subscribe(&self.keys.lock);
+        let mut subscription = backend.connection().subscribe(&self.keys.lock);
         if subscription.observe() == SubscriptionState::Pending {
-            let _ = tokio::time::timeout(backend.timeout(), subscription.changed()).await;
+            let _ = tokio::time::timeout(backend.connection().timeout(), subscription.changed()).await;
         }
         let subscribed = matches!(subscription.state(), SubscriptionState::Confirmed(_));
         self.with_view(server, |view| view.subscription = Some(subscription));
@@ -219,7 +219,11 @@ impl HeldLock {
         let lacking =
             self.client.backends.iter().zip(self.present()).filter(|(_, present)| !present.load(Ordering::Acquire));
         let kinds =
-            lacking.map(|(backend, _)| if backend.is_reachable() { Lacking::Reachable } else { Lacking::Unreachable });
+            lacking.map(
+                |(backend, _)| {
+                    if backend.connection().is_reachable() { Lacking::Reachable } else { Lacking::Unreachable }
+                },
+            );
         kinds.max().unwrap_or(Lacking::None)
     }
 

@@ -103,9 +103,9 @@ impl Registrations {
 /// Reads a client's registration from the first server that has it.
 async fn read_holder(client: &ClientState, client_id: &str) -> Holder {
     let key = registration::key(&client.settings, client_id);
-    let mut ballot = Ballot::send(client, |backend| backend.read_string(&key), Option::is_some);
+    let mut ballot = Ballot::send(client, |backend| backend.read(&key), Option::is_some);
     while ballot.tally.yes == 0 && ballot.next().await {}
-    registration::parse(ballot.replies().flatten().next().map_or("", String::as_str))
+    registration::parse(&String::from_utf8_lossy(ballot.replies().flatten().next().map_or(&[], Vec::as_slice)))
 }
 
 fn fingerprint(state: &LockState) -> Option<&str> {

@@ -2,6 +2,7 @@
 
 use super::accounts::Account;
 use super::rate::{Rate, check_tokens};
+use crate::backend::capability::Capability;
 use crate::backend::keys;
 use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
@@ -37,7 +38,7 @@ pub(super) struct Part {
 
 impl ClientHandle {
     pub(crate) fn rate_limit(&self, name: impl Into<String>, rate: Rate) -> Result<RateLimit> {
-        self.require_redis("a rate limit")?;
+        self.require(Capability::RateLimits, "a rate limit")?;
         let name = name.into();
         let key = keys::side_key(&name, self.settings(), "rate")?;
         let part = Part { key, rate: rate.validated()?, strict: false, weight: 1, account: Arc::default() };

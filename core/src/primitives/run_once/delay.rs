@@ -21,12 +21,15 @@ pub(super) async fn end(client: &ClientState, keys: &Keys, job: &JobKeys) -> Res
         drop(dropped.send_exclusively().await);
     }
     let started = client.clock.now();
-    let mut records = Ballot::send(client, |backend| backend.read_string(&job.ended_run), |_| true);
+    let mut records = Ballot::send(client, |backend| backend.read(&job.ended_run), |_| true);
     if records.decide().await != Verdict::Yes {
         return Err(records.error(client, ACTION, started));
     }
-    let tokens: BTreeSet<_> =
-        records.replies().flatten().filter_map(|it| Some(it.split_once(' ')?.0.to_owned())).collect();
+    let tokens: BTreeSet<_> = records
+        .replies()
+        .flatten()
+        .filter_map(|it| Some(str::from_utf8(it).ok()?.split_once(' ')?.0.to_owned()))
+        .collect();
     for token in tokens {
         let release = Release { keys, token: token.as_bytes(), delay: Duration::ZERO };
         let mut ballot = Ballot::send(client, |backend| backend.release(release, None), |_| true);

@@ -74,7 +74,7 @@ impl JobKeys {
 
     async fn read_from_single_server(&self, client: &ClientState) -> Result<Option<Given>> {
         let started = client.clock.now();
-        let mut ballot = Ballot::send(client, |backend| backend.read_result(self), |_| true);
+        let mut ballot = Ballot::send(client, |backend| backend.read(&self.result), |_| true);
         if ballot.decide().await != Verdict::Yes {
             return Err(ballot.error(client, "read the result of", started));
         }

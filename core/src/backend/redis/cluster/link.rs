@@ -4,18 +4,17 @@ use super::redirects::is_slot_unavailable;
 use super::state::Inner;
 use super::table;
 use crate::backend::hash_tag::hash_slot;
+use crate::backend::interface::Connection;
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
 use crate::backend::redis::{link::Link, reply::Reply, script::Call};
 use crate::backend::reply::{Pong, Response, Scanned};
-use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscription;
-use crate::backend::vote::Vote;
+use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
-use crate::stats::ServerStats;
 use futures_util::future::{BoxFuture, join_all};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -42,14 +41,14 @@ impl Drop for Cluster {
 impl Link for Cluster {
     fn run(&self, call: Arc<Call>) -> Response<Reply> {
         let inner = self.0.clone();
-        inner.calls.add(1);
+        inner.traffic.calls.add(1);
         let node = inner.owner(call.first_key());
         Box::pin(async move {
             let mut result = node.server.call(&call).await;
             if let Err(error) = result {
                 // Boxed, because few calls need it.
                 result = Box::pin(inner.retry(&call, node, error)).await;
-                inner.failures.add(u64::from(result.is_err()));
+                inner.traffic.failures.add(u64::from(result.is_err()));
             }
             result
         })
@@ -57,15 +56,11 @@ impl Link for Cluster {
 
     fn run_in_background(&self, call: Arc<Call>, retry_for: Duration) {
         let node = self.0.owner(call.first_key());
-        if self.0.background.count() >= MAX_BACKGROUND_REQUESTS && node.is_down() {
-            return;
-        }
-        let delivery = node.server.deliver(call.clone(), retry_for);
-        let (inner, pending) = (self.0.clone(), (self.0.background.enter(), self.0.url.process.background.enter()));
-        self.0.url.process.spawn(async move {
-            let _pending = pending;
-            inner.deliver(call, node, delivery, retry_for).await;
-        });
+        let start = || {
+            let (inner, node, delivery) = (self.0.clone(), node.clone(), node.server.deliver(call.clone(), retry_for));
+            async move { inner.deliver(call, node, delivery, retry_for).await }
+        };
+        self.0.traffic.spawn(|| node.is_down(), start);
     }
 
     fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
@@ -86,23 +81,6 @@ impl Link for Cluster {
         self.0.table().is_empty() || keys.iter().map(hash_slot).collect::<HashSet<_>>().len() < 2
     }
 
-    fn subscribe(&self, channel: &str, key: &str) -> Subscription {
-        self.0.owner(Some(key)).server.subscribe(channel, key)
-    }
-
-    fn join_subscription(&self, channel: &str, key: &str) -> Option<Subscription> {
-        self.0.owner(Some(key)).server.join_subscription(channel, key)
-    }
-
-    fn move_subscription(&self, subscription: &Subscription, key: &str) -> Option<Subscription> {
-        if self.0.table().is_empty() {
-            return None;
-        }
-        let owner = self.0.owner(Some(key));
-        (!subscription.belongs_to(owner.server.subscriptions()))
-            .then(|| owner.server.subscribe(subscription.name(), key))
-    }
-
     fn scan(&self, prefix: String) -> Response<Scanned> {
         let (inner, timeout) = (self.0.clone(), self.timeout().max(FIRST_CONNECT_TIMEOUT));
         Box::pin(async move {
@@ -118,8 +96,30 @@ impl Link for Cluster {
         })
     }
 
-    fn address(&self) -> &str {
-        &self.0.address
+    fn is_closed(&self) -> bool {
+        self.0.closed.load(Ordering::Acquire)
+    }
+}
+
+impl Connection for Cluster {
+    fn subscribe(&self, key: &str) -> Subscription {
+        self.0.owner(Some(key)).server.subscribe(key)
+    }
+
+    fn join_subscription(&self, key: &str) -> Option<Subscription> {
+        self.0.owner(Some(key)).server.join_subscription(key)
+    }
+
+    fn move_subscription(&self, subscription: &Subscription, key: &str) -> Option<Subscription> {
+        if self.0.table().is_empty() {
+            return None;
+        }
+        let owner = self.0.owner(Some(key));
+        (!subscription.belongs_to(owner.server.subscriptions())).then(|| owner.server.subscribe(key))
+    }
+
+    fn traffic(&self) -> &Traffic {
+        &self.0.traffic
     }
 
     fn timeout(&self) -> Duration {
@@ -129,15 +129,6 @@ impl Link for Cluster {
     fn ping(&self, timeout: Duration) -> Response<Pong> {
         let inner = self.0.clone();
         Box::pin(async move { inner.ping(timeout).await })
-    }
-
-    fn stats(&self) -> ServerStats {
-        ServerStats { address: self.0.address.clone(), calls: self.0.calls.get(), failures: self.0.failures.get() }
-    }
-
-    fn flushed(&self) -> BoxFuture<'static, ()> {
-        let inner = self.0.clone();
-        Box::pin(async move { inner.background.wait().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {
@@ -161,15 +152,6 @@ impl Link for Cluster {
 
     fn old_primary_in_use_for(&self) -> Duration {
         self.0.owner(None).server.old_primary_in_use_for()
-    }
-
-    fn vote(&self, _sent: Moment) -> Vote {
-        // A cluster is never a member of a quorum.
-        Vote::Full
-    }
-
-    fn is_reachable(&self) -> bool {
-        true
     }
 }
 

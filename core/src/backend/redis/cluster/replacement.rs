@@ -7,7 +7,7 @@ use super::state::Inner;
 use super::table::{Node, Shard, Table};
 use crate::backend::redis::connection::primary::{Destination, ServerId};
 use crate::backend::redis::connection::{Connector, HANDSHAKE_TIMEOUT};
-use crate::backend::redis::{errors::send_command, link::Link};
+use crate::backend::{interface::Connection, redis::errors::send_command};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_success;
 use futures_util::future::join_all;
@@ -20,7 +20,7 @@ impl Inner {
     pub(super) async fn until_url_moved(&self) {
         let hosts = self.url.address.location.hosts().into_iter().map(|host| self.url.with_location(host.clone()));
         let hosts: Vec<_> = hosts.collect();
-        self.address_check.until_moved(&self.address, || self.destination(&hosts)).await;
+        self.address_check.until_moved(&self.traffic.address, || self.destination(&hosts)).await;
     }
 
     /// Finds out which cluster a new client would use.

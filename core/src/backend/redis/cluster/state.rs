@@ -7,10 +7,9 @@ use crate::backend::hash_tag::hash_slot;
 use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::{connection::Connector, server::Server};
 use crate::backend::setup::Setup;
+use crate::backend::traffic::Traffic;
 use crate::net::url::Location;
 use crate::runtime::executor::Task;
-use crate::runtime::wait_group::WaitGroup;
-use crate::stats::Counter;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use tokio::sync::{Notify, watch};
@@ -19,8 +18,7 @@ pub(super) struct Inner {
     pub this: Weak<Inner>,
     /// The connector for the URL, from which those of the nodes are derived.
     pub url: Connector,
-    /// The address for messages.
-    pub address: String,
+    pub traffic: Traffic,
     pub setup: Setup,
     on_change: Arc<dyn Fn() + Send + Sync>,
     table: RwLock<Table>,
@@ -35,9 +33,6 @@ pub(super) struct Inner {
     /// Each refresh asks a different node first.
     pub refresh_count: AtomicUsize,
     pub closed: AtomicBool,
-    pub background: WaitGroup,
-    pub calls: Counter,
-    pub failures: Counter,
 }
 
 impl Inner {
@@ -45,7 +40,7 @@ impl Inner {
         Arc::new_cyclic(|this| {
             let inner = Inner {
                 this: this.clone(),
-                address: url.address.location.to_string(),
+                traffic: Traffic::new(&url),
                 url,
                 setup,
                 on_change,
@@ -58,9 +53,6 @@ impl Inner {
                 refresh_task: Mutex::default(),
                 refresh_count: AtomicUsize::new(0),
                 closed: AtomicBool::new(false),
-                background: WaitGroup::default(),
-                calls: Counter::default(),
-                failures: Counter::default(),
             };
             inner.table_mut().seed = Some(inner.new_seed());
             inner

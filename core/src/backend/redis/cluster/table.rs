@@ -1,6 +1,7 @@
 //! The slot table, which maps each hash slot to a node, and the parser for CLUSTER SLOTS.
 
-use crate::backend::redis::{link::Link, reply::text, server::Server};
+use crate::backend::interface::Connection;
+use crate::backend::redis::{reply::text, server::Server};
 use crate::net::url::Location;
 use redis::Value;
 use std::collections::BTreeMap;

@@ -375,6 +375,11 @@ impl RestartGuard {
         }
     }
 
+    /// See [`Members::time_us`].
+    pub(crate) fn quorum_time_us(&self) -> Option<u64> {
+        self.members.time_us()
+    }
+
     /// See [`Members::vote`].
     pub(crate) fn vote(&self, sent: Moment) -> Vote {
         self.members.vote(self.index, sent)

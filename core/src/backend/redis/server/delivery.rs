@@ -3,7 +3,6 @@
 use super::reconnect::BACKOFF;
 use super::state::{Inner, Session, State};
 use crate::backend::redis::{errors::Outcome, priority::Priority, reply_shape::Shape, script::Call};
-use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
@@ -12,18 +11,6 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 impl Inner {
-    pub(super) fn deliver_in_background(self: &Arc<Inner>, call: Arc<Call>, retry_for: Duration) {
-        if self.background.count() >= MAX_BACKGROUND_REQUESTS && self.session().is_none() {
-            return;
-        }
-        let delivery = self.start_delivery(call, retry_for);
-        let pending = (self.background.enter(), self.process.background.enter());
-        self.process.spawn(async move {
-            let _pending = pending;
-            delivery.await
-        });
-    }
-
     /// Like [`Inner::deliver`], but queues the call on the current connection before it returns, ahead of what the caller sends next.
     /// Only a bulk call may have to wait for others of its kind.
     pub(super) fn start_delivery(

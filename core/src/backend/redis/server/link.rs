@@ -1,6 +1,7 @@
 //! [`Server`], the handle to one Redis server.
 
 use super::state::{Inner, State};
+use crate::backend::interface::Connection;
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
 use crate::backend::redis::info::RunId;
 use crate::backend::redis::sentinel::RESTORE_TIME;
@@ -8,12 +9,12 @@ use crate::backend::redis::{link::Link, reply::Reply, restart_guard::RestartGuar
 use crate::backend::reply::{Pong, Response, Scanned};
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::{Subscription, Subscriptions};
+use crate::backend::traffic::Traffic;
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
-use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -91,25 +92,17 @@ impl Drop for Server {
 impl Link for Server {
     fn run(&self, call: Arc<Call>) -> Response<Reply> {
         let inner = self.0.start().clone();
-        inner.calls.add(1);
-        Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.failures.add(1)) })
+        inner.traffic.calls.add(1);
+        Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.traffic.failures.add(1)) })
     }
 
     fn run_in_background(&self, call: Arc<Call>, retry_for: Duration) {
-        self.0.deliver_in_background(call, retry_for);
+        self.0.traffic.spawn(|| self.0.session().is_none(), || self.deliver(call, retry_for));
     }
 
     fn dedicated_connection(&self, _key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
         let inner = self.0.start().clone();
         Box::pin(async move { inner.dedicated(fresh, wait).await })
-    }
-
-    fn subscribe(&self, channel: &str, _key: &str) -> Subscription {
-        self.0.start().subscriptions.add_subscriber(channel)
-    }
-
-    fn join_subscription(&self, channel: &str, _key: &str) -> Option<Subscription> {
-        self.0.subscriptions.join_if_confirmed(channel)
     }
 
     fn scan(&self, prefix: String) -> Response<Scanned> {
@@ -120,8 +113,22 @@ impl Link for Server {
         })
     }
 
-    fn address(&self) -> &str {
-        &self.0.address
+    fn is_closed(&self) -> bool {
+        matches!(*self.0.state.borrow(), State::Closed)
+    }
+}
+
+impl Connection for Server {
+    fn subscribe(&self, _key: &str) -> Subscription {
+        self.0.start().subscriptions.add_subscriber(&self.0.channel)
+    }
+
+    fn join_subscription(&self, _key: &str) -> Option<Subscription> {
+        self.0.subscriptions.join_if_confirmed(&self.0.channel)
+    }
+
+    fn traffic(&self) -> &Traffic {
+        &self.0.traffic
     }
 
     fn timeout(&self) -> Duration {
@@ -131,15 +138,6 @@ impl Link for Server {
     fn ping(&self, timeout: Duration) -> Response<Pong> {
         let inner = self.0.start().clone();
         Box::pin(async move { inner.ping(timeout).await })
-    }
-
-    fn stats(&self) -> ServerStats {
-        ServerStats { address: self.0.address.clone(), calls: self.0.calls.get(), failures: self.0.failures.get() }
-    }
-
-    fn flushed(&self) -> BoxFuture<'static, ()> {
-        let inner = self.0.clone();
-        Box::pin(async move { inner.background.wait().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {
@@ -173,6 +171,10 @@ impl Link for Server {
 
     fn vote(&self, sent: Moment) -> Vote {
         self.0.guard.vote(sent)
+    }
+
+    fn quorum_time_us(&self) -> Option<u64> {
+        self.0.guard.quorum_time_us()
     }
 
     fn is_reachable(&self) -> bool {

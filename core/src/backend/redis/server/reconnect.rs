@@ -53,7 +53,7 @@ impl Inner {
             match dialled {
                 Ok(connected) => {
                     if down_since.take().is_some() {
-                        events::info!(server = %self.address, "reconnected to the server");
+                        events::info!(server = %self.traffic.address, "reconnected to the server");
                     }
                     if !self.monitor(connected).await {
                         return;
@@ -104,7 +104,7 @@ impl Inner {
             }
             let identity = tokio::select! {
                 biased;
-                identity = self.guard.identify(&connected.connection, &self.route, &self.address) => identity,
+                identity = self.guard.identify(&connected.connection, &self.route, &self.traffic.address) => identity,
                 () = &mut connected.driver => Err(closed_by_server()),
                 () = sleep(HANDSHAKE_TIMEOUT) => return Err(BackendError::not_sent("the server does not answer INFO")),
             };
@@ -121,8 +121,8 @@ impl Inner {
     fn mark_down(&self, down_since: &mut Option<Instant>, error: BackendError) {
         if down_since.is_none() {
             *down_since = Some(Instant::now());
-            let message = crate::error::summary::connect_failure(&self.address, &error.cause);
-            events::warn!(server = %self.address, cause = %error.cause, "{message}");
+            let message = crate::error::summary::connect_failure(&self.traffic.address, &error.cause);
+            events::warn!(server = %self.traffic.address, cause = %error.cause, "{message}");
         }
         self.guard.on_dial_failed(&error);
         self.set_state(State::Down(BackendError { maybe_applied: false, ..error }));
@@ -219,7 +219,7 @@ impl Inner {
         let warning = async {
             sleep(PROBE_INTERVAL).await;
             warned.store(true, Ordering::Relaxed);
-            events::warn!(server = %self.address, "the server is not responding: skipping it until it answers a health check");
+            events::warn!(server = %self.traffic.address, "the server is not responding: skipping it until it answers a health check");
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -241,7 +241,7 @@ impl Inner {
         }
         session.note_reply();
         if warned.into_inner() {
-            events::info!(server = %self.address, "reconnected to the server");
+            events::info!(server = %self.traffic.address, "reconnected to the server");
         }
         None
     }
@@ -276,7 +276,7 @@ impl Inner {
             let current = *self.run_id.locked();
             if self.guard.is_cluster() { Ok(Destination::Current) } else { self.route.destination(current).await }
         };
-        self.address_check.until_moved(&self.address, check).await;
+        self.address_check.until_moved(&self.traffic.address, check).await;
         self.pool.clear();
         // Calls in flight are resent, because a grant from the old primary would be unknown to the new one.
         self.abandon(session);
@@ -286,7 +286,7 @@ impl Inner {
     /// keep reporting a primary that has been shut down.
     async fn follow_sentinels(self: Arc<Inner>) {
         loop {
-            self.address_check.until_moved(&self.address, || self.route.sentinel_destination()).await;
+            self.address_check.until_moved(&self.traffic.address, || self.route.sentinel_destination()).await;
             self.route.reset_sentinels();
             self.pool.clear();
             let session = if let State::Up(session) = &*self.state.borrow() { Some(session.clone()) } else { None };
@@ -302,7 +302,7 @@ impl Inner {
             // The previous server may still be running, with the dedicated connections open.
             self.pool.clear();
         }
-        self.guard.on_connected(identification, &self.address);
+        self.guard.on_connected(identification, &self.traffic.address);
     }
 
     /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.
@@ -320,7 +320,7 @@ impl Inner {
         } else {
             let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.executor.spawn(async move {
-                if let Ok(standing) = inner.guard.identify(&connection, &inner.route, &inner.address).await {
+                if let Ok(standing) = inner.guard.identify(&connection, &inner.route, &inner.traffic.address).await {
                     inner.on_identified(standing);
                 }
                 inner.notify_observer();
@@ -331,7 +331,7 @@ impl Inner {
             let (connection, registration) = (&connection, &inner.registration);
             let set = Call::command("SET", &[registration.key()]);
             let set = set.with((&registration.text, "PX", registration::TTL.as_millis()));
-            registration.maintain(&inner.address, || send_command(connection.clone(), set.by_hash())).await
+            registration.maintain(&inner.traffic.address, || send_command(connection.clone(), set.by_hash())).await
         });
         // The registration is sent before any call, so that no client holds a lock without being registered.
         if (&mut registering).now_or_never().is_none() {

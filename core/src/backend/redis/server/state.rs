@@ -8,13 +8,12 @@ use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId,
 use crate::backend::registration::Registration;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscriptions;
+use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::AdaptiveTimeout;
 use crate::net::credentials::REFRESH_EVERY;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
-use crate::runtime::wait_group::WaitGroup;
 use crate::runtime::{Process, events};
-use crate::stats::Counter;
 use redis::aio::MultiplexedConnection;
 use redis::{RedisResult, Value};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -27,8 +26,9 @@ use tokio::time::{Instant, timeout_at};
 const UNRESPONSIVE_AFTER: u32 = 2;
 
 pub(super) struct Inner {
-    /// The address for messages.
-    pub address: String,
+    pub traffic: Traffic,
+    /// The client's notification channel.
+    pub channel: String,
     pub route: Route,
     pub timeouts: AdaptiveTimeout,
     pub guard: RestartGuard,
@@ -45,13 +45,10 @@ pub(super) struct Inner {
     /// Set by `Server::observe`.
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
-    pub background: WaitGroup,
     pub admission: Admission,
     pub subscriptions: Arc<Subscriptions>,
     pub registration: Arc<Registration>,
     pub pool: Arc<Pool>,
-    pub calls: Counter,
-    pub failures: Counter,
 }
 
 pub(super) enum State {
@@ -128,7 +125,8 @@ impl Inner {
         // Dedicated connections are not re-authenticated, so they must not outlive a token.
         let max_age = connector.credentials.as_ref().map(|_| REFRESH_EVERY);
         Inner {
-            address: connector.address.location.to_string(),
+            traffic: Traffic::new(&connector),
+            channel: setup.channel.clone(),
             process: connector.process,
             route: Route::new(connector),
             timeouts: AdaptiveTimeout::new(&setup.settings),
@@ -141,13 +139,10 @@ impl Inner {
             address_check: AddressCheck::default(),
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
-            background: WaitGroup::default(),
             admission: Admission::new(),
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),
             pool: Arc::new(Pool::new(demotion.noticed.clone(), max_age)),
-            calls: Counter::default(),
-            failures: Counter::default(),
         }
     }
 
@@ -205,7 +200,7 @@ impl Inner {
             _ if session.health.abandoned.load(Ordering::Acquire) => Outcome::Disconnected,
             Outcome::Value(value) if !shape.fits(&value) => {
                 let reply = reply_shape::describe(&value);
-                events::warn!(server = %self.address, reply, "a reply does not match its request: closing the connection");
+                events::warn!(server = %self.traffic.address, reply, "a reply does not match its request: closing the connection");
                 self.abandon(session);
                 let cause = format!("unexpected reply ({reply}), which may belong to another request");
                 Outcome::Failed(BackendError::outcome_unknown(cause))
@@ -225,7 +220,7 @@ impl Inner {
         if session.health.replies() == replies
             && session.health.consecutive_timeouts.fetch_add(1, Ordering::Relaxed) + 1 == UNRESPONSIVE_AFTER
         {
-            events::debug!(server = %self.address, "the server is not responding: skipping it until it answers a health check");
+            events::debug!(server = %self.traffic.address, "the server is not responding: skipping it until it answers a health check");
             self.probe.notify_one();
         }
     }
@@ -267,7 +262,7 @@ impl Inner {
         self.guard.on_error(error);
         if error.is_from_replica() {
             if !self.demotion.warned.swap(true, Ordering::Relaxed) {
-                events::warn!(server = %self.address, "the server is a replica: looking for the new primary");
+                events::warn!(server = %self.traffic.address, "the server is a replica: looking for the new primary");
             }
             self.demotion.noticed.notify_one();
         }

@@ -71,7 +71,7 @@ impl QueuedAcquire<'_> {
         let is_absent = |(entry, backend): (&QueueEntry, &Arc<dyn Backend>)| match entry.last_result {
             Some(Err(_)) => true,
             Some(Ok(())) => entry.state == State::Ahead || entry.cannot_subscribe(),
-            None => entry.cannot_subscribe() || !backend.is_reachable(),
+            None => entry.cannot_subscribe() || !backend.connection().is_reachable(),
         };
         let servers = self.entries.iter().zip(&self.client.backends);
         let mut rest = servers.clone().filter(|(entry, _)| !votes_yes(entry));
@@ -80,7 +80,7 @@ impl QueuedAcquire<'_> {
             Some(_) if rest.all(is_absent) => Others::Absent,
             Some(_) => Others::Object,
         };
-        let votes = servers.filter(|(entry, _)| votes_yes(entry)).map(|(_, backend)| backend.vote(sent));
+        let votes = servers.filter(|(entry, _)| votes_yes(entry)).map(|(_, backend)| backend.connection().vote(sent));
         votes::elected(self.entries.len(), votes, others)
     }
 
@@ -139,7 +139,7 @@ impl QueuedAcquire<'_> {
     pub(super) fn claim_is_guarded(&self) -> bool {
         let [backend] = &self.client.backends[..] else { return false };
         self.client.settings.restart_guard == Some(true)
-            || (self.keys.mode != Mode::Exclusive && backend.restarted_at().0 != 0)
+            || (self.keys.mode != Mode::Exclusive && backend.connection().restarted_at().0 != 0)
     }
 
     /// Yields the grants that an earlier ticket is waiting for.

@@ -41,7 +41,7 @@ impl QueuedAcquire<'_> {
         let ttl = if self.entries.len() == 1 { self.server_ttl } else { client.settings.claim_window };
         for (server, backend) in client.backends.iter().enumerate() {
             let entry = &mut self.entries[server];
-            if let Some(moved) = backend.move_subscription(&entry.subscription, &self.keys.lock) {
+            if let Some(moved) = backend.connection().move_subscription(&entry.subscription, &self.keys.lock) {
                 entry.subscription = moved;
             }
             let connection =
@@ -125,7 +125,7 @@ impl QueuedAcquire<'_> {
             return;
         }
         let (backend, entry) = (&self.client.backends[server], &mut self.entries[server]);
-        let was_replaced = self.client.backends.len() == 1 && backend.restarted_at().0 != 0;
+        let was_replaced = self.client.backends.len() == 1 && backend.connection().restarted_at().0 != 0;
         if was_replaced && self.ticket != 0 && entry.sent_on.is_some() && entry.sent_on != entry.requeued_on {
             entry.requeued_on = entry.sent_on;
             backend.reconciliation().inspect(|it| it.requeue(self.keys, &self.token, self.ticket, REQUEUE_TTL));

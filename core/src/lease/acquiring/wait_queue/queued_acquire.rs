@@ -74,7 +74,7 @@ impl<'a> QueuedAcquire<'a> {
         let now = Instant::now();
         let entries = subscriptions.into_iter().zip(&client.backends).map(|(subscription, backend)| {
             // The first acquire waits for the subscription, but one that is not confirmed within the timeout may never be.
-            QueueEntry::new(subscription, client.clock.now(), now + backend.timeout())
+            QueueEntry::new(subscription, client.clock.now(), now + backend.connection().timeout())
         });
         QueuedAcquire {
             client,
@@ -97,7 +97,8 @@ impl<'a> QueuedAcquire<'a> {
 
     /// Keeps the position in the queue under a fresh token, and rolls back the old one.
     pub(super) fn with_fresh_token(self, acquire: &AcquireState<'a>) -> Self {
-        let subscriptions = self.client.backends.iter().map(|backend| backend.subscribe(&self.keys.lock)).collect();
+        let subscriptions =
+            self.client.backends.iter().map(|backend| backend.connection().subscribe(&self.keys.lock)).collect();
         let mut waiter = QueuedAcquire::new(acquire, self.line, subscriptions, self.ticket);
         waiter.outage_since = self.outage_since;
         waiter
@@ -122,8 +123,8 @@ impl<'a> QueuedAcquire<'a> {
     /// Counts a request that is past its timeout as failed, so that an outage is not reported as a busy lock.
     pub(super) fn time_out_late_requests(&mut self) {
         for (entry, backend) in self.entries.iter_mut().zip(&self.client.backends) {
-            if entry.in_flight.is_some() && backend.awaits_late_reply() {
-                entry.last_result = Some(Err(BackendError::timed_out(backend.timeout())));
+            if entry.in_flight.is_some() && backend.connection().awaits_late_reply() {
+                entry.last_result = Some(Err(BackendError::timed_out(backend.connection().timeout())));
             }
         }
     }
@@ -159,7 +160,8 @@ impl<'a> QueuedAcquire<'a> {
         let maybe_applied = |entry: &QueueEntry| matches!(&entry.last_result, Some(Err(error)) if error.maybe_applied);
         acquire.outcome_unknown = self.entries.iter().any(|entry| entry.in_flight.is_some() || maybe_applied(entry));
         for ((entry, cause), backend) in self.entries.iter().zip(&mut acquire.causes).zip(&self.client.backends) {
-            let is_guarded = || !matches!(backend.vote(self.client.clock.now()), Vote::Full | Vote::Unverified);
+            let is_guarded =
+                || !matches!(backend.connection().vote(self.client.clock.now()), Vote::Full | Vote::Unverified);
             *cause = Some(String::from(match (&entry.last_result, entry.state) {
                 (Some(Ok(())), State::Ahead) => FENCE_AHEAD,
                 (Some(Ok(())), State::Granted(_)) if is_guarded() => RESTARTED,
