@@ -23,9 +23,9 @@ LAYERS = [
 HEIGHT = {name: height for height, layer in enumerate(LAYERS) for name in layer.split()}
 INDEPENDENT = {("atomic", "primitives"), ("primitives", "atomic")}
 # The folders in backend/ that are not one backend's.
-SHARED = {"database"}
+SHARED = {"database", "supervisor"}
 # These may import from a backend's folder: the mapping of URLs, and the entry points for tests.
-KNOW_BACKENDS = {("backend", "connect"), ("memory_server",), ("sim",), ()}
+KNOW_BACKENDS = {("backend", "connect"), ("backend", "simulated"), ("memory_server",), ("sim",), ()}
 
 COMMENT_OR_STRING = re.compile(r"""//[^\n]*|r(#*)".*?"\1|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])'""", re.S)
 TESTS = re.compile(r"^#\[cfg\((?:all\()?test\b.*\nmod \w+ \{", re.M)

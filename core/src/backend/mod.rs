@@ -1,6 +1,5 @@
 //! The servers that store locks, behind one typed interface.
 
-mod address_check;
 pub(crate) mod atomic;
 pub(crate) mod binary_key;
 pub(crate) mod capability;
@@ -18,13 +17,13 @@ mod mysql;
 #[cfg(feature = "postgresql")]
 mod postgres;
 pub(crate) mod rate_limiter;
-mod recent_releases;
 pub(crate) mod redis;
 pub(crate) mod registration;
 pub(crate) mod reply;
 pub(crate) mod request;
 pub(crate) mod setup;
 pub(crate) mod subscriptions;
+mod supervisor;
 pub(crate) mod token;
 pub(crate) mod traffic;
 pub(crate) mod value;

@@ -5,7 +5,7 @@
 
 use crate::error::backend::BackendError;
 use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, ProviderResult, has_stray_whitespace};
-use crate::runtime::{self, Process, events};
+use crate::runtime::{self, Process, backoff::Backoff, events};
 use std::mem::ManuallyDrop;
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
@@ -20,8 +20,8 @@ const FALLBACK_AFTER: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// When a call counts as hung, so that another may start. A call cannot be stopped, so this doubles with each one that is still running.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
-/// The first and the longest backoff after a failed call.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// The delays after failed calls.
+const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
 /// How often open Redis connections look for new credentials. Azure's SDKs renew a token five minutes before it expires, and its
 /// servers want the new one three minutes before.
 pub(crate) const REFRESH_EVERY: Duration = Duration::from_secs(60);
@@ -67,7 +67,7 @@ struct Latest {
 
 struct Failed {
     cause: String,
-    backoff: Duration,
+    backoff: Backoff,
     retry_at: Instant,
 }
 
@@ -185,8 +185,8 @@ impl CredentialCache {
                 Err(reason) if is_last => {
                     let cause = format!("{} {reason}", self.provider.name);
                     first_failure = state.failed.is_none().then(|| cause.clone());
-                    let backoff = state.failed.as_ref().map_or(BACKOFF.0, |last| (last.backoff * 2).min(BACKOFF.1));
-                    state.failed = Some(Failed { cause, backoff, retry_at: now + backoff });
+                    let mut backoff = state.failed.as_ref().map_or(BACKOFF, |last| last.backoff);
+                    state.failed = Some(Failed { cause, retry_at: now + backoff.next(), backoff });
                     state.is_calling = false;
                 }
                 _ => {}

@@ -3,6 +3,7 @@
 //! `sys` is at the bottom and hides the differences between operating systems. [`Process`] owns the executor, the reactor and the timers.
 //! `entry` is at the top and creates all of it on first use.
 
+pub(crate) mod backoff;
 pub(crate) mod block_on;
 pub(crate) mod body;
 mod call;

@@ -59,14 +59,6 @@ fn by_holder(grant: Grant<'_>) -> Operation {
     Operation { is_urgent: true, ..Operation::on_token(&grant.keys.lock, grant.token) }
 }
 
-fn release_job<S: DatabaseSession>(Release { keys, token, delay }: Release<'_>, is_urgent: bool) -> Arc<Job<S>> {
-    let operation = Operation::on_token(&keys.lock, str::from_utf8(token).unwrap_or_default());
-    Job::<S>::new(Operation { is_urgent, ..operation }, move |session, op| async move {
-        // If a resent release finds nothing, its first run may have released the lock.
-        Ok(session.release(op.contender(), whole_ms(delay)).await? || op.resent)
-    })
-}
-
 impl<S: DatabaseSession> Backend for Adapter<S> {
     fn connection(&self) -> &dyn Connection {
         self
@@ -120,15 +112,15 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
     }
 
     fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool> {
-        self.0.started().run(release_job(request, true), retry_for)
+        self.0.started().run(Job::release(request, true), retry_for)
     }
 
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
-        self.0.started().spawn(release_job(request, true), retry_for);
+        self.0.started().spawn(Job::release(request, true), retry_for);
     }
 
     fn roll_back(&self, request: Release<'_>, retry_for: Duration) {
-        self.0.started().spawn(release_job(request, false), retry_for);
+        self.0.started().spawn(Job::release(request, false), retry_for);
     }
 
     fn remember_release(&self, request: Release<'_>, ttl: Duration) {
@@ -281,7 +273,7 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
     }
 
     fn traffic(&self) -> &Traffic {
-        &self.0.traffic
+        self.0.traffic()
     }
 
     fn timeout(&self) -> Duration {
@@ -303,7 +295,7 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
         let executor = self.0.clone();
         executor.database.setup.registration.stop();
         Box::pin(async move {
-            if executor.connector.current().is_some() {
+            if executor.connector.supervisor.current().is_some() {
                 let _ = executor.write_registration(Duration::ZERO).await;
             }
         })

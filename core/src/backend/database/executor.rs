@@ -4,23 +4,25 @@
 //! token starts only then, so that a release stays behind what it undoes. If an operation hangs, the next node is tried.
 
 use super::connector::{Connected, Connector};
-use super::login_backoff::AFTER_FAILURE;
+use super::session::whole_ms;
 use super::weak_map::WeakMap;
 use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResult};
-use crate::backend::recent_releases::RecentReleases;
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
+use crate::backend::request::Release;
+use crate::backend::supervisor::{admission::Lane, recent_releases, recent_releases::RecentReleases};
 use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::{WaitGroup, WaitGuard};
-use futures_util::TryFutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use std::any::Any;
+use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 /// Any later grant flushes a release to disk, so a crash undoes only the last few.
@@ -96,20 +98,22 @@ impl<S: DatabaseSession> Job<S> {
             Box::new(move |session, op| Box::pin(body.clone()(session, op).map_ok(|value| Box::new(value) as Output)));
         Arc::new(Job { operation: op, body })
     }
+
+    pub(super) fn release(Release { keys, token, delay }: Release<'_>, is_urgent: bool) -> Arc<Job<S>> {
+        let operation = Operation::on_token(&keys.lock, str::from_utf8(token).unwrap_or_default());
+        Job::<S>::new(Operation { is_urgent, ..operation }, move |session, op| async move {
+            // If a resent release finds nothing, its first run may have released the lock.
+            Ok(session.release(op.contender(), whole_ms(delay)).await? || op.resent)
+        })
+    }
 }
 
 pub(super) struct Executor<S> {
     pub database: Arc<Database>,
-    pub traffic: Traffic,
     pub connector: Connector<S>,
     connector_task: Mutex<Option<Task<()>>>,
     /// Keeps the operations of one token or key in order.
     order: WeakMap<tokio::sync::Mutex<()>>,
-    /// Limits the operations in flight. The rest wait where no timeout runs, or a burst would make the server look unresponsive.
-    permits: Arc<Semaphore>,
-    renewal_permits: Arc<Semaphore>,
-    /// For urgent operations, while the ordinary permits are taken.
-    spare_permits: Arc<Semaphore>,
     background_by_key: WeakMap<WaitGroup>,
     /// The calls that are past their timeout, and wait for a late result.
     pub late_calls: WaitGroup,
@@ -119,29 +123,36 @@ pub(super) struct Executor<S> {
 impl<S: DatabaseSession> Executor<S> {
     pub(super) fn new(database: Arc<Database>) -> Arc<Executor<S>> {
         Arc::new(Executor {
-            traffic: Traffic::new(&database.endpoint),
             connector: Connector::new(database.clone()),
             database,
             connector_task: Mutex::default(),
             order: WeakMap::default(),
-            permits: Arc::new(Semaphore::new(S::IN_FLIGHT)),
-            renewal_permits: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
-            spare_permits: Arc::new(Semaphore::new(S::IN_FLIGHT.div_ceil(4))),
             background_by_key: WeakMap::default(),
             late_calls: WaitGroup::default(),
             recent_releases: Mutex::new(RecentReleases::new(1)),
         })
     }
 
+    pub(super) fn traffic(&self) -> &Traffic {
+        &self.connector.supervisor.traffic
+    }
+
     /// Starts the connector on first use.
     pub(super) fn started(self: &Arc<Self>) -> Arc<Self> {
         let mut task = self.connector_task.locked();
-        if task.is_none() && !self.connector.is_closed() {
+        if task.is_none() && !self.connector.supervisor.is_closed() {
             let this = self.clone();
             *task = Some(self.database.start(async move {
-                let write = || this.write_registration(registration::TTL);
-                let register = || this.database.setup.registration.maintain(&this.traffic.address, write);
-                this.connector.run(|| async { _ = tokio::join!(register(), this.repeat_releases()) }).await;
+                let on_connection = || {
+                    let this = this.clone();
+                    async move {
+                        let write = || this.write_registration(registration::TTL);
+                        let register = this.database.setup.registration.maintain(&this.traffic().address, write);
+                        tokio::join!(register, this.repeat_releases());
+                    }
+                    .boxed()
+                };
+                this.connector.run(&on_connection).await;
             }));
         }
         self.clone()
@@ -149,7 +160,7 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Runs a job whose body returns `T`. If it fails, it is retried in the background for about `retry_for`.
     pub(super) fn run<T: Any>(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> Response<T> {
-        self.traffic.calls.add(1);
+        self.traffic().calls.add(1);
         Box::pin(self.call_or_spawn(job, retry_for).map_ok(downcast))
     }
 
@@ -160,37 +171,28 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Runs a job in the background until the server has answered, for about `retry_for` at most.
     pub(super) fn spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Duration) {
-        let (this, deadline) = (self.clone(), Instant::now() + retry_for);
+        let this = self.clone();
         let start = || {
             let of_key = self.background_by_key.get_or_default(&job.operation.key);
             let guard = (of_key.enter(), of_key);
             async move {
                 let _guard = guard;
-                while this.call(&job).await.is_err_and(|error| !error.permanent)
-                    && Instant::now() < deadline
-                    && !this.connector.is_closed()
-                {
-                    let _ = timeout(AFTER_FAILURE.1, this.connector.changed()).await;
-                }
+                let attempt = || async {
+                    let must_retry = this.call(&job).await.is_err_and(|error| !error.permanent);
+                    if must_retry { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                };
+                this.connector.supervisor.retry(retry_for, attempt).await;
             }
         };
-        self.traffic.spawn(|| self.connector.is_down(), start);
+        self.traffic().spawn(|| self.connector.supervisor.is_down(), start);
     }
 
-    /// Repeats the latest releases, one at a time.
     async fn repeat_releases(self: &Arc<Self>) {
-        let releases = self.recent_releases.locked().unexpired(SystemClock.now());
-        for released in releases.into_iter().take(REPEATED_RELEASES) {
-            let operation = Operation::on_token(&released.key, &String::from_utf8_lossy(&released.token));
-            let job =
-                Job::<S>::new(
-                    operation,
-                    |session, op| async move { session.release(op.contender(), Duration::ZERO).await },
-                );
-            if self.call(&job).await.is_err() {
-                return;
-            }
-        }
+        let mut releases = self.recent_releases.locked().unexpired(SystemClock.now());
+        releases.truncate(REPEATED_RELEASES);
+        let send =
+            |release: Release<'_>| Some(self.clone().run_uncounted::<bool>(Job::release(release, false)).boxed());
+        recent_releases::repeat(releases, &self.database.setup.settings, send).await;
     }
 
     pub(super) async fn ping(self: Arc<Self>) -> DbResult<Pong> {
@@ -213,9 +215,9 @@ impl<S: DatabaseSession> Executor<S> {
     pub(super) fn close(self: Arc<Self>) {
         let process = self.database.endpoint.process;
         // An exiting process waits for the connection to be closed properly, or MySQL would log it as aborted.
-        let closing = (self.traffic.background.count() == 0).then(|| process.background.enter());
+        let closing = (self.traffic().background.count() == 0).then(|| process.background.enter());
         process.spawn(async move {
-            let _ = timeout(self.database.abandon_after(), self.traffic.background.wait()).await;
+            let _ = timeout(self.database.abandon_after(), self.traffic().background.wait()).await;
             self.connector.close().await;
             self.connector_task.locked().take();
             drop(closing);
@@ -224,7 +226,7 @@ impl<S: DatabaseSession> Executor<S> {
 
     async fn call_or_spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> DbResult<Output> {
         self.call(&job).await.inspect_err(|_| {
-            self.traffic.failures.add(1);
+            self.traffic().failures.add(1);
             retry_for.inspect(|time| self.spawn(job, *time));
         })
     }
@@ -245,33 +247,27 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Returns the outcome on one connection. The outer error means that there is no connection, or that it timed out.
     async fn send(self: &Arc<Self>, Job { operation, body }: &Job<S>, resent: bool) -> DbResult<DbResult<Output>> {
-        let permits = match operation.priority {
+        let lane = match operation.priority {
             Priority::Renewal(ttl) => {
                 self.connector.shorten_backoff(ttl);
-                &self.renewal_permits
+                Lane::Renewal
             }
-            _ => &self.permits,
+            _ if operation.is_urgent => Lane::Urgent,
+            _ => Lane::Ordinary,
         };
         let session = self.connector.connection().await?;
         if matches!(operation.priority, Priority::NewLease) {
             session.move_watch.before_new_lease().await;
         }
         // This follows the login, because the releases wait for the same connection.
-        if matches!(operation.priority, Priority::NewLease) && self.traffic.background.count() > 0 {
+        if matches!(operation.priority, Priority::NewLease) && self.traffic().background.count() > 0 {
             let releases = self.background_by_key.get_or_default(&operation.key);
             let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }
         let order =
             self.order.get_or_default(if operation.token.is_empty() { &operation.key } else { &operation.token });
-        let permit = async {
-            tokio::select! {
-                biased;
-                permit = permits.clone().acquire_owned() => permit,
-                permit = self.spare_permits.clone().acquire_owned(), if operation.is_urgent => permit,
-            }
-        };
-        let turn = (order.lock_owned().await, permit.await);
-        if !self.connector.current().is_some_and(|current| Arc::ptr_eq(&current, &session)) {
+        let turn = (order.lock_owned().await, self.connector.supervisor.admission.admit(lane).await);
+        if !self.connector.supervisor.current().is_some_and(|current| Arc::ptr_eq(&current, &session)) {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }
         let (this, process, began) = (self.clone(), self.database.endpoint.process, Instant::now());

@@ -5,7 +5,7 @@
 
 use super::{DbFuture, DbResult};
 use crate::error::backend::BackendError;
-use crate::runtime::sync::Locked;
+use crate::runtime::{backoff::Backoff, sync::Locked};
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 /// Timeout for DNS, TCP, TLS, authentication and the schema together.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first and the longest backoff after a failure that may go away by itself.
-pub(super) const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(500));
-/// The same after a refusal, which an operator has to fix.
-const AFTER_REFUSAL: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+/// The delays after failures that may go away by themselves.
+pub(super) const AFTER_FAILURE: Backoff = Backoff::from_millis(25, 500);
+/// The same after refusals, which an operator has to fix.
+const AFTER_REFUSAL: Backoff = Backoff::from_millis(2000, 300_000).times(3);
 /// The backoff of an optional connection after an error other than a refusal, usually the server's connection limit.
 const OPTIONAL_AFTER_FAILURE: Duration = Duration::from_secs(2);
 
@@ -34,36 +34,17 @@ struct FailedLogin {
     retry_at: Instant,
     /// The same for an optional connection.
     optional_retry_at: Instant,
-    backoff: Duration,
-    /// The backoff after the last refusal since a login succeeded.
-    refusal_backoff: Duration,
+    /// For failures and for refusals, since a login last succeeded.
+    backoffs: [Backoff; 2],
 }
 
 impl FailedLogin {
     fn new(error: BackendError, previous: Option<FailedLogin>) -> FailedLogin {
-        let (backoff, refusal_backoff) = previous.map(|last| (last.backoff, last.refusal_backoff)).unwrap_or_default();
-        let (error, at) = (BackendError { maybe_applied: false, ..error }, Instant::now());
-        if error.permanent {
-            let refusal_backoff = (refusal_backoff * 3).clamp(AFTER_REFUSAL.0, AFTER_REFUSAL.1);
-            FailedLogin {
-                error,
-                at,
-                retry_at: at + refusal_backoff,
-                optional_retry_at: at + AFTER_REFUSAL.1,
-                backoff,
-                refusal_backoff,
-            }
-        } else {
-            let backoff = (backoff * 2).clamp(AFTER_FAILURE.0, AFTER_FAILURE.1);
-            FailedLogin {
-                error,
-                at,
-                retry_at: at + backoff,
-                optional_retry_at: at + OPTIONAL_AFTER_FAILURE,
-                backoff,
-                refusal_backoff,
-            }
-        }
+        let (mut backoffs, at) =
+            (previous.map_or([AFTER_FAILURE, AFTER_REFUSAL], |last| last.backoffs), Instant::now());
+        let retry_at = at + backoffs[usize::from(error.permanent)].next();
+        let optional_retry_at = at + if error.permanent { AFTER_REFUSAL.longest } else { OPTIONAL_AFTER_FAILURE };
+        FailedLogin { error: BackendError { maybe_applied: false, ..error }, at, retry_at, optional_retry_at, backoffs }
     }
 }
 
@@ -76,7 +57,7 @@ impl LoginBackoff {
     /// Waits for the end of the backoff, which may be brought forward meanwhile.
     pub(super) async fn ended(&self) {
         while self.retry_at() > Instant::now() {
-            sleep_until(self.retry_at().min(Instant::now() + AFTER_FAILURE.1)).await;
+            sleep_until(self.retry_at().min(Instant::now() + AFTER_FAILURE.longest)).await;
         }
     }
 
@@ -87,7 +68,7 @@ impl LoginBackoff {
 
     /// Whether the last failure still matters for the next backoff.
     pub(super) fn has_failed_recently(&self) -> bool {
-        self.last.locked().as_ref().is_some_and(|last| last.at.elapsed() < 2 * AFTER_REFUSAL.1)
+        self.last.locked().as_ref().is_some_and(|last| last.at.elapsed() < 2 * AFTER_REFUSAL.longest)
     }
 
     /// Ends the backoff if it has lasted this long, and returns whether it did.
@@ -140,9 +121,9 @@ mod tests {
         let (mut last, mut seconds) = (None, Vec::new());
         for _ in 0..7 {
             let refused = FailedLogin::new(BackendError::refused("wrong password"), last);
-            seconds.push(refused.refusal_backoff.as_secs());
+            seconds.push((refused.retry_at - refused.at).as_secs());
             let down = FailedLogin::new(BackendError::not_sent("connection refused"), Some(refused));
-            assert!(down.retry_at <= Instant::now() + AFTER_FAILURE.1);
+            assert!(down.retry_at <= Instant::now() + AFTER_FAILURE.longest);
             last = Some(down);
         }
         assert_eq!(seconds, [2, 6, 18, 54, 162, 300, 300]);

@@ -40,7 +40,7 @@ pub(super) async fn log_in<S: DatabaseSession>(
     let attempt = |(node, lookup): Candidate, is_retry: bool| async move {
         let backoff = database.backoff(node);
         if is_retry {
-            tokio::join!(sleep(AFTER_FAILURE.0), backoff.ended());
+            tokio::join!(sleep(AFTER_FAILURE.first), backoff.ended());
         }
         let login = async {
             lookup.clone()?;

@@ -13,7 +13,7 @@ mod login_backoff;
 mod login_race;
 mod move_watch;
 mod nodes;
-mod replacement;
+mod overdue;
 mod session;
 mod streams;
 pub(super) mod weak_map;

@@ -6,7 +6,7 @@
 
 use super::login_race::password_replaced;
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, LOGIN_TIMEOUT, Node};
-use crate::backend::address_check::{AddressCheck, Destination};
+use crate::backend::supervisor::address_check::{AddressCheck, Destination};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_success;
 use crate::runtime::sync::Locked;

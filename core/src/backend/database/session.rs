@@ -125,7 +125,7 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn login_may_lock_account(&self) -> impl DbFuture<bool> {
         async { Ok(false) }
     }
-    /// Whether the node answers a request that does not wait for its disk. If so, a slow operation gets [more time](super::replacement).
+    /// Whether the node answers a request that does not wait for its disk. If so, a slow operation gets [more time](crate::backend::supervisor::health_check).
     fn is_responsive(&self) -> impl Future<Output = bool> + Send {
         async { false }
     }

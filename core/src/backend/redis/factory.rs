@@ -9,8 +9,8 @@ use super::sender::Redis;
 use super::server::Server;
 use crate::backend::capability::{Capability, Kind};
 use crate::backend::interface::Backend;
-use crate::backend::recent_releases::RecentReleases;
 use crate::backend::setup::Setup;
+use crate::backend::supervisor::recent_releases::RecentReleases;
 use crate::net::endpoint::Endpoint;
 use std::sync::{Arc, Mutex, Weak};
 

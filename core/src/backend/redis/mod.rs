@@ -15,7 +15,6 @@ pub(crate) mod memory;
 mod operations;
 mod priority;
 mod rate_limiter;
-mod repeat_releases;
 mod replicas;
 mod reply;
 mod reply_shape;

@@ -17,6 +17,8 @@ use crate::backend::request::{
     Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreRecord,
     StoreResult,
 };
+use crate::backend::supervisor::recent_releases;
+use crate::options::MAX_DURATION;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
 use futures_util::TryFutureExt;
@@ -69,7 +71,29 @@ impl Redis {
         !self.in_quorum && self.handoff() == HANDOFF_DEFAULTS
     }
 
-    pub(super) fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Call {
+    /// Starts to repeat the recent releases after a restart or a failover, in place of a run that is under way.
+    ///
+    /// They wait for the end of the grace period, as acquires do. A release hands the lock to the first waiter, so it must not come before
+    /// a later holder, whom the server has also forgotten, has restored its lock.
+    pub(super) fn repeat_releases(self: &Arc<Redis>) {
+        let (releases, this) = (self.recent_releases.locked().unexpired(SystemClock.now()), Arc::downgrade(self));
+        let send = move |release: Release<'_>| {
+            let this = this.upgrade().filter(|this| !this.link.is_closed())?;
+            let mut call = this.release_call(release).in_background();
+            // The restart guard holds it back for as long as an acquire with any TTL.
+            (call.priority, call.new_lease_ttl) = (Priority::Other, Some(MAX_DURATION));
+            Some(this.link.run(Arc::new(call)))
+        };
+        let settings = self.setup.settings.clone();
+        *self.repeating.locked() = (!releases.is_empty()).then(|| {
+            self.process.executor.spawn(async move {
+                tokio::time::sleep(recent_releases::RETRY_DELAY).await;
+                recent_releases::repeat(releases, &settings, send).await;
+            })
+        });
+    }
+
+    fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Call {
         let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, handoff_keys(keys)).with(token);
         if self.has_defaults() && delay.is_zero() {
             return call;

@@ -1,11 +1,11 @@
 //! Follows MOVED and ASK redirects, and retries calls while a slot is migrating or has no owner.
 
-use super::refresh::REFRESH_BACKOFF;
 use super::state::Inner;
 use super::table::Node;
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::redis::{reply::Reply, script::Call};
 use crate::error::backend::{BackendError, Redirect};
+use crate::runtime::backoff::Backoff;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,8 +13,10 @@ use tokio::time::{Instant, sleep};
 
 /// How often a call is sent without a backoff in between.
 const MAX_ATTEMPTS: u32 = 5;
-/// The first and the longest delay for a call whose slot is migrating. The delay doubles each time.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(160));
+/// The delays of a call whose slot is migrating.
+const BACKOFF: Backoff = Backoff::from_millis(10, 160);
+/// The same for a background call, which does not give up.
+const BACKGROUND_BACKOFF: Backoff = Backoff::from_millis(10, 1000);
 
 /// Whether the cluster is temporarily unable to answer, because a slot has no owner or is migrating.
 pub(super) fn is_slot_unavailable(error: &BackendError) -> bool {
@@ -29,17 +31,17 @@ impl Inner {
         mut node: Arc<Node>,
         mut error: BackendError,
     ) -> Result<Reply, BackendError> {
-        let (mut backoff, mut attempts) = (BACKOFF.0, 1);
+        let (mut backoff, mut attempts) = (BACKOFF, 1);
         while attempts < MAX_ATTEMPTS {
             let mut asking = false;
             attempts += 1;
             if let Some(redirect) = &error.redirect {
                 asking = redirect.is_ask;
                 node = self.follow(redirect, &node);
-            } else if is_slot_unavailable(&error) && backoff <= BACKOFF.1 {
+            } else if is_slot_unavailable(&error) && !backoff.is_exhausted() {
                 self.request_refresh();
-                sleep(backoff).await;
-                (backoff, attempts) = (backoff * 2, 1);
+                sleep(backoff.next()).await;
+                attempts = 1;
                 node = self.owner(call.first_key());
             } else {
                 // The node may have been replaced by now.
@@ -100,7 +102,7 @@ impl Inner {
         retry_for: Duration,
     ) {
         let deadline = Instant::now() + retry_for;
-        let mut backoff = BACKOFF.0;
+        let mut backoff = BACKGROUND_BACKOFF;
         loop {
             let redirect = tokio::select! {
                 biased;
@@ -110,8 +112,7 @@ impl Inner {
                 },
                 () = self.moved_from(&node, call.first_key()) => None,
             };
-            sleep(backoff).await;
-            backoff = (backoff * 2).min(REFRESH_BACKOFF.1);
+            sleep(backoff.next()).await;
             let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 return;

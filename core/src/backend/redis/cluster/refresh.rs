@@ -9,7 +9,7 @@ use super::table::{self, Node, Shard};
 use crate::backend::redis::{reply::text, script::Call};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_success;
-use crate::runtime::sync::Locked;
+use crate::runtime::{backoff::Backoff, sync::Locked};
 use redis::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,14 +17,14 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The delay between refreshes, however many calls are redirected: after a refresh that changed the table, and the longest.
-pub(super) const REFRESH_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
+/// The delay between refreshes, however many calls are redirected. It starts again when the table has changed.
+const REFRESH_BACKOFF: Backoff = Backoff::from_millis(200, 800);
 /// How often the table is read while the client holds a lease. After a failover, its lock is reserved for it for only 2 s.
 const INTERVAL_WHILE_HOLDING: Duration = Duration::from_millis(800);
 /// How often the table is read otherwise.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The delay between two checks of the nodes' addresses: the first, and the longest.
-const ALIAS_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
+/// The delay between two checks of the nodes' addresses.
+const ALIAS_BACKOFF: Backoff = Backoff::from_millis(200, 30_000);
 
 /// A table, and the cluster's epoch at that time.
 type Snapshot = (Vec<Shard>, Option<u64>);
@@ -61,11 +61,13 @@ impl Inner {
     }
 
     async fn refresh_loop(&self) {
-        let mut backoff = REFRESH_BACKOFF.0;
+        let mut backoff = REFRESH_BACKOFF;
         loop {
-            backoff = if self.refresh().await { REFRESH_BACKOFF.0 } else { (backoff * 2).min(REFRESH_BACKOFF.1) };
+            if self.refresh().await {
+                backoff.reset();
+            }
             let last_read = Instant::now();
-            sleep(backoff.min(INTERVAL_WHILE_HOLDING)).await;
+            sleep(backoff.next()).await;
             if self.has_down_node() {
                 continue;
             }
@@ -82,7 +84,7 @@ impl Inner {
 
     /// Checks the nodes' addresses after each refresh. It runs concurrently, because an unreachable address must not delay a refresh.
     async fn alias_loop(&self) {
-        let (mut backoff, mut is_first) = (ALIAS_BACKOFF.0, true);
+        let (mut backoff, mut is_first) = (ALIAS_BACKOFF, true);
         loop {
             self.refreshed.notified().await;
             // A single host has been identified on the connection that the table came from.
@@ -90,10 +92,9 @@ impl Inner {
             is_first = false;
             if self.aliases.examine(&self.url, identify_hosts).await {
                 self.stale.notify_one();
-                backoff = ALIAS_BACKOFF.0;
+                backoff.reset();
             }
-            sleep(backoff).await;
-            backoff = (backoff * 2).min(ALIAS_BACKOFF.1);
+            sleep(backoff.next()).await;
         }
     }
 

@@ -1,7 +1,7 @@
 //! Follows a URL that moves to another cluster while the old one keeps running.
 //!
 //! The client reaches the nodes at the addresses that they announce, so it would never look at the URL again. Two clusters have no node ID
-//! in common. See [`address_check`](crate::backend::address_check) for when the client moves.
+//! in common. See [`address_check`](crate::backend::supervisor::address_check) for when the client moves.
 
 use super::state::Inner;
 use super::table::{Node, Shard, Table};

@@ -2,11 +2,11 @@
 
 use super::aliases::Aliases;
 use super::table::{Node, Table};
-use crate::backend::address_check::AddressCheck;
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::{connection::Connector, server::Server};
 use crate::backend::setup::Setup;
+use crate::backend::supervisor::address_check::AddressCheck;
 use crate::backend::traffic::Traffic;
 use crate::net::url::Location;
 use crate::runtime::executor::Task;

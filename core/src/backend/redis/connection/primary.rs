@@ -21,7 +21,7 @@ pub(crate) enum ServerId {
     Reported(u64),
 }
 
-pub(crate) type Destination = crate::backend::address_check::Destination<ServerId>;
+pub(crate) type Destination = crate::backend::supervisor::address_check::Destination<ServerId>;
 
 impl Connector {
     /// Like [`Connector::connect_shared`], but passes over the addresses of replicas. Connects to a replica if no primary is reachable.

@@ -4,7 +4,7 @@
 //! accept writes for many seconds, and a lock granted there is granted twice. So no client acquires a free lock on the new primary until
 //! the others have had time to move. A new client has not seen the failover, and learns its time from the sentinels.
 //!
-//! Open connections and learned addresses stay with one deployment, so an [`address_check`](crate::backend::address_check) notices when the URL moves
+//! Open connections and learned addresses stay with one deployment, so an [`address_check`](crate::backend::supervisor::address_check) notices when the URL moves
 //! to another.
 
 mod discovery;

@@ -1,14 +1,14 @@
 //! Delivers calls that nobody waits for. A release is sent on the same connection as the write that it undoes, or on the next one.
 
-use super::reconnect::BACKOFF;
-use super::state::{Inner, Session, State};
+use super::state::{Inner, Session};
 use crate::backend::redis::{errors::Outcome, priority::Priority, reply_shape::Shape, script::Call};
+use crate::backend::supervisor::admission::Lane;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
 
 impl Inner {
     /// Like [`Inner::deliver`], but queues the call on the current connection before it returns, ahead of what the caller sends next.
@@ -18,7 +18,7 @@ impl Inner {
         call: Arc<Call>,
         retry_for: Duration,
     ) -> BoxFuture<'static, Option<BackendError>> {
-        let (inner, first) = (self.start().clone(), self.session());
+        let (inner, first) = (self.start().clone(), self.supervisor.current());
         let mut delivery: BoxFuture<'static, _> = Box::pin(async move { inner.deliver(&call, first, retry_for).await });
         let _runtime = self.process.handle().enter();
         match (&mut delivery).now_or_never() {
@@ -35,47 +35,29 @@ impl Inner {
         mut first: Option<Session>,
         retry_for: Duration,
     ) -> Option<BackendError> {
-        let deadline = Instant::now() + retry_for;
-        let mut changes = self.state.subscribe();
-        loop {
-            let session = match &*changes.borrow_and_update() {
-                _ if first.is_some() => first.take(),
-                State::Up(session) => Some(session.clone()),
-                State::Closed => return None,
-                State::Connecting | State::Down(_) => None,
-            };
-            let wait_until = match session {
-                None => deadline,
-                Some(mut session) => match self.send_in_turn(&mut session, call).await {
-                    Outcome::Disconnected => {
-                        self.note_disconnect(&session);
-                        // A new connection may have replaced it before `changes` was created.
-                        if self.session().is_some_and(|current| current.generation != session.generation) {
-                            continue;
-                        }
-                        deadline
-                    }
-                    Outcome::Failed(error) if error.redirect.is_some() => return Some(error),
+        let attempt = || {
+            let session = first.take().or_else(|| self.supervisor.current());
+            async move {
+                let Some(mut session) = session else { return ControlFlow::Continue(()) };
+                match self.send_in_turn(&mut session, call).await {
+                    Outcome::Disconnected => self.note_disconnect(&session),
+                    Outcome::Failed(error) if error.redirect.is_some() => return ControlFlow::Break(Some(error)),
                     // The call has not run: the server is loading, busy with a script, or temporarily read-only.
-                    Outcome::Failed(error) if !error.permanent => {
-                        self.note_error(&error);
-                        deadline.min(Instant::now() + BACKOFF.1)
-                    }
-                    _ => return None,
-                },
-            };
-            if matches!(timeout_at(wait_until, changes.changed()).await, Ok(Err(_))) || Instant::now() >= deadline {
-                return None;
+                    Outcome::Failed(error) if !error.permanent => self.note_error(&error),
+                    _ => return ControlFlow::Break(None),
+                }
+                ControlFlow::Continue(())
             }
-        }
+        };
+        self.supervisor.retry(retry_for, attempt).await.flatten()
     }
 
     /// Sends the script's source, so that a process can exit before the reply. In a burst of bulk calls, that would be too much data.
     async fn send_in_turn(&self, session: &mut Session, call: &Call) -> Outcome {
-        let (is_bulk, permits) = (call.priority == Priority::Bulk, &self.admission.bulk);
-        let mut permit = is_bulk.then(|| permits.try_acquire().ok()).flatten();
+        let (is_bulk, admission) = (call.priority == Priority::Bulk, &self.supervisor.admission);
+        let mut permit = is_bulk.then(|| admission.try_admit(Lane::Bulk)).flatten();
         if is_bulk && permit.is_none() {
-            permit = permits.acquire().await.ok();
+            permit = Some(admission.admit(Lane::Bulk).await);
             match self.send_without_timeout(session, call.by_hash(), call.shape()).await {
                 Outcome::NoScript(_) => {}
                 outcome => return outcome,

@@ -1,6 +1,6 @@
 //! [`Server`], the handle to one Redis server.
 
-use super::state::{Inner, State};
+use super::state::Inner;
 use crate::backend::interface::Connection;
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
 use crate::backend::redis::info::RunId;
@@ -67,7 +67,7 @@ impl Server {
 
     /// Closes the current connection and dials again.
     pub(crate) fn reconnect(&self) {
-        if let Some(session) = self.0.session() {
+        if let Some(session) = self.0.supervisor.current() {
             self.0.abandon(&session);
         }
     }
@@ -92,12 +92,12 @@ impl Drop for Server {
 impl Link for Server {
     fn run(&self, call: Arc<Call>) -> Response<Reply> {
         let inner = self.0.start().clone();
-        inner.traffic.calls.add(1);
-        Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.traffic.failures.add(1)) })
+        inner.supervisor.traffic.calls.add(1);
+        Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.supervisor.traffic.failures.add(1)) })
     }
 
     fn run_in_background(&self, call: Arc<Call>, retry_for: Duration) {
-        self.0.traffic.spawn(|| self.0.session().is_none(), || self.deliver(call, retry_for));
+        self.0.supervisor.traffic.spawn(|| self.0.supervisor.current().is_none(), || self.deliver(call, retry_for));
     }
 
     fn dedicated_connection(&self, _key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
@@ -114,7 +114,7 @@ impl Link for Server {
     }
 
     fn is_closed(&self) -> bool {
-        matches!(*self.0.state.borrow(), State::Closed)
+        self.0.supervisor.is_closed()
     }
 }
 
@@ -128,7 +128,7 @@ impl Connection for Server {
     }
 
     fn traffic(&self) -> &Traffic {
-        &self.0.traffic
+        &self.0.supervisor.traffic
     }
 
     fn timeout(&self) -> Duration {
@@ -141,23 +141,22 @@ impl Connection for Server {
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {
-        let (inner, session) = (self.0.clone(), self.0.session());
+        let (inner, session) = (self.0.clone(), self.0.supervisor.current());
         Box::pin(async move {
             inner.registration.stop();
             let delete = Call::command("DEL", &[inner.registration.key()]);
-            let mut changes = inner.state.subscribe();
             if inner.started.load(Ordering::Relaxed) {
                 tokio::select! {
                     biased;
                     _ = inner.deliver(&delete, session, inner.timeouts.request()) => {}
-                    _ = changes.wait_for(|state| matches!(state, State::Down(_))) => {}
+                    () = inner.supervisor.down() => {}
                 }
             }
         })
     }
 
     fn close(&self) {
-        self.0.set_state(State::Closed);
+        self.0.supervisor.close();
         self.0.pool.close();
     }
 
@@ -178,10 +177,6 @@ impl Connection for Server {
     }
 
     fn is_reachable(&self) -> bool {
-        match &*self.0.state.borrow() {
-            State::Up(session) => !session.is_unresponsive(),
-            State::Down(_) => false,
-            State::Connecting | State::Closed => true,
-        }
+        self.0.is_reachable() || self.is_closed()
     }
 }

@@ -10,10 +10,10 @@
 //! - A release is delivered even if nobody waits for it.
 //! - A connection is replaced when its address has moved to another primary.
 
-mod admission;
 mod delivery;
 mod demotion;
 mod link;
+mod ordering;
 mod reauth;
 mod reconnect;
 mod recovery;

@@ -23,7 +23,7 @@ impl Inner {
             match send_command(connection.clone(), redis::cmd("AUTH").arg(login.username).arg(login.password)).await {
                 Ok(_) => (accepted, has_warned) = (credentials.clone(), false),
                 Err(error) if !error.code.is_empty() && !std::mem::replace(&mut has_warned, true) => {
-                    events::warn!(server = %self.traffic.address, cause = %error.cause, "the server rejected the new credentials");
+                    events::warn!(server = %self.address(), cause = %error.cause, "the server rejected the new credentials");
                 }
                 Err(_) => {}
             }

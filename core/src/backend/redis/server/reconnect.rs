@@ -1,10 +1,11 @@
-//! The connection task: it dials, monitors the connection, and reconnects with backoff until the link is closed.
+//! The [`Transport`] of a Redis server: dials, and monitors the connection until it must be replaced.
 
-use super::state::{Inner, Session, State};
+use super::state::{Inner, Session};
 use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
 use crate::backend::redis::{errors::send_command, restart_guard::Identification, script::Call};
 use crate::backend::registration;
 use crate::backend::subscriptions::next_generation;
+use crate::backend::supervisor::{Transport, health_check};
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::runtime::events;
@@ -14,14 +15,11 @@ use futures_util::FutureExt;
 use redis::ProtocolVersion;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// The reconnect backoff: the first delay, and the longest during the first second of an outage. Later the limit is a tenth of the
-/// outage so far, up to [`PROBE_INTERVAL`], because many clients may be waiting for the server.
-pub(super) const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
-/// The delay between dials after a permanent error (a wrong password) or a long outage, and between probes of an unresponsive server.
+/// The delay between dials after a permanent error such as a wrong password, and between probes of an unresponsive server.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time for which a new connection that has answered waits for the old one to answer too.
 const OLD_CONNECTION_HEAD_START: Duration = Duration::from_millis(50);
@@ -29,58 +27,11 @@ const OLD_CONNECTION_HEAD_START: Duration = Duration::from_millis(50);
 /// A connection, and the identity of its server if the restart guard needed that first.
 type Identified = (Connected, Option<Identification>);
 
-impl Inner {
-    /// Spawns the connection task, unless it is running.
-    pub(super) fn start(self: &Arc<Inner>) -> &Arc<Inner> {
-        if !self.started.swap(true, Ordering::Relaxed) {
-            self.process.spawn(self.clone().keep_connected());
-        }
-        self
-    }
+impl Transport for &Arc<Inner> {
+    type Opened = Identified;
 
-    async fn keep_connected(self: Arc<Inner>) {
-        let mut closed = self.state.subscribe();
-        let mut backoff = BACKOFF.0;
-        let mut down_since = None;
-        let _following = matches!(self.route.address.location, Location::Sentinel { .. })
-            .then(|| self.process.executor.spawn(self.clone().follow_sentinels()));
-        loop {
-            let dialled = tokio::select! {
-                dialled = self.dial(&mut down_since) => dialled,
-                _ = closed.wait_for(|s| matches!(s, State::Closed)) => return,
-            };
-            let started = Instant::now();
-            match dialled {
-                Ok(connected) => {
-                    if down_since.take().is_some() {
-                        events::info!(server = %self.traffic.address, "reconnected to the server");
-                    }
-                    if !self.monitor(connected).await {
-                        return;
-                    }
-                    // A connection that breaks right after it is opened counts as a failed dial, and does not reset the backoff.
-                    if started.elapsed() > PROBE_INTERVAL {
-                        backoff = BACKOFF.0;
-                        continue;
-                    }
-                    sleep(backoff).await;
-                }
-                Err(error) => {
-                    let delay = if error.permanent { PROBE_INTERVAL } else { backoff };
-                    self.mark_down(&mut down_since, error);
-                    tokio::select! {
-                        _ = sleep(delay) => {}
-                        _ = closed.wait_for(|s| matches!(s, State::Closed)) => return,
-                    }
-                }
-            }
-            let outage = down_since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
-            backoff = (backoff * 2).min((outage / 10).clamp(BACKOFF.1, PROBE_INTERVAL));
-        }
-    }
-
-    /// Opens a connection. If that takes long, the server is marked as down, so that no call waits while the dial continues.
-    async fn dial(&self, down_since: &mut Option<Instant>) -> Result<Identified, BackendError> {
+    /// If the dial takes long, the server is marked as down, so that no call waits while it continues.
+    async fn dial(&mut self) -> Result<Identified, BackendError> {
         if let Some(cache) = &self.route.credentials {
             // The provider has a timeout of its own.
             cache.get().await?;
@@ -90,65 +41,32 @@ impl Inner {
         if let Ok(dialled) = timeout(limit, &mut dialling).await {
             return dialled;
         }
-        self.mark_down(down_since, self.connect_timeout_error(limit));
+        let error = self.connect_timeout_error(limit);
+        self.guard.on_dial_failed(&error);
+        self.supervisor.mark_down(error);
         dialling.await
     }
 
-    /// Dials, and identifies the server if the restart guard needs that before the first call.
-    async fn dial_and_identify(&self) -> Result<Identified, BackendError> {
-        let mut retries = 0;
-        loop {
-            let mut connected = self.route.dial().await?;
-            if !self.guard.must_identify_first() {
-                return Ok((connected, None));
-            }
-            let identity = tokio::select! {
-                biased;
-                identity = self.guard.identify(&connected.connection, &self.route, &self.traffic.address) => identity,
-                () = &mut connected.driver => Err(closed_by_server()),
-                () = sleep(HANDSHAKE_TIMEOUT) => return Err(BackendError::not_sent("the server does not answer INFO")),
-            };
-            match identity {
-                Ok(standing) => return Ok((connected, Some(standing))),
-                // This is treated like a disconnect a moment later: calls keep waiting for the next connection.
-                Err(error) if !error.permanent && retries < 3 => retries += 1,
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    /// Makes calls fail immediately, and logs a warning at the start of an outage.
-    fn mark_down(&self, down_since: &mut Option<Instant>, error: BackendError) {
-        if down_since.is_none() {
-            *down_since = Some(Instant::now());
-            let message = crate::error::summary::connect_failure(&self.traffic.address, &error.cause);
-            events::warn!(server = %self.traffic.address, cause = %error.cause, "{message}");
-        }
+    /// Redis locks no account, so a refused login needs no long backoff.
+    async fn pause(&mut self, error: BackendError, backoff: Duration) {
         self.guard.on_dial_failed(&error);
-        self.set_state(State::Down(BackendError { maybe_applied: false, ..error }));
+        sleep(if error.permanent { PROBE_INTERVAL } else { backoff }).await;
     }
 
-    /// Uses this connection and its replacements until one breaks (returns true) or the link is closed (returns false).
-    async fn monitor(self: &Arc<Inner>, mut connected: Identified) -> bool {
-        let mut closed = self.state.subscribe();
+    /// Uses this connection and its replacements until one breaks or the link is closed.
+    async fn serve(&mut self, mut connected: Identified) {
         loop {
             let (Connected { connection, driver, protocol, round_trip }, standing) = connected;
             self.timeouts.set_round_trip(round_trip);
             let mut driver_task = self.process.executor.spawn(driver);
             let session =
                 Session::new(connection, next_generation(), standing.as_ref().and_then(|standing| standing.run));
-            let serving = self.serve(&session, protocol, standing);
+            let serving = self.start_serving(&session, protocol, standing);
             let unresponsive;
             (connected, unresponsive) = tokio::select! {
-                _ = &mut driver_task => {
-                    self.note_disconnect(&session);
-                    return true;
-                }
-                () = session.health.abandon.notified() => return true,
-                _ = closed.wait_for(|s| matches!(s, State::Closed)) => {
-                    driver_task.detach();
-                    return false;
-                }
+                _ = &mut driver_task => return self.note_disconnect(&session),
+                () = session.health.abandon.notified() => return,
+                () = self.supervisor.closed() => return driver_task.detach(),
                 replacement = self.replacement(&session) => replacement,
             };
             if unresponsive {
@@ -161,76 +79,86 @@ impl Inner {
             drop(serving);
         }
     }
+}
 
-    /// Waits for a connection that must replace the current one, because that is unresponsive (true) or leads to a replica (false). In
-    /// the second case the name may resolve to a new primary, which is tried at most once a second.
-    async fn replacement(&self, session: &Session) -> (Identified, bool) {
-        let mut last_dial = Instant::now();
+impl Inner {
+    /// Spawns the connection task, unless it is running.
+    pub(super) fn start(self: &Arc<Inner>) -> &Arc<Inner> {
+        if !self.started.swap(true, Ordering::Relaxed) {
+            self.process.spawn(self.clone().keep_connected());
+        }
+        self
+    }
+
+    async fn keep_connected(self: Arc<Inner>) {
+        let _following = matches!(self.route.address.location, Location::Sentinel { .. })
+            .then(|| self.process.executor.spawn(self.clone().follow_sentinels()));
+        self.supervisor.run(&self).await;
+    }
+
+    /// Dials, and identifies the server if the restart guard needs that before the first call.
+    async fn dial_and_identify(&self) -> Result<Identified, BackendError> {
+        let mut retries = 0;
         loop {
-            let new_primary = async {
-                self.demotion.noticed.notified().await;
-                self.route.prefer_other_addresses();
-                if !self.guard.is_cluster() {
-                    self.demotion.notify_others(&session.connection).await;
-                }
-                sleep_until(last_dial + PROBE_INTERVAL).await;
-                self.dial_and_identify().await
+            let mut connected = self.route.dial().await?;
+            if !self.guard.must_identify_first() {
+                return Ok((connected, None));
+            }
+            let identity = tokio::select! {
+                biased;
+                identity = self.guard.identify(&connected.connection, &self.route, self.address()) => identity,
+                () = &mut connected.driver => Err(closed_by_server()),
+                () = sleep(HANDSHAKE_TIMEOUT) => return Err(BackendError::not_sent("the server does not answer INFO")),
             };
-            tokio::select! {
-                () = self.probe.notified() => {
-                    if let Some(connected) = self.health_check(session).await {
-                        return (connected, true);
-                    }
-                }
-                dialled = new_primary => {
-                    last_dial = Instant::now();
-                    if let Ok(connected) = dialled {
-                        // Discard the notifications from other calls that reached the same replica.
-                        let _ = self.demotion.noticed.notified().now_or_never();
-                        return (connected, false);
-                    }
-                }
+            match identity {
+                Ok(standing) => return Ok((connected, Some(standing))),
+                // This is treated like a disconnect a moment later: calls keep waiting for the next connection.
+                Err(error) if !error.permanent && retries < 3 => retries += 1,
+                Err(error) => return Err(error),
             }
         }
     }
 
-    /// Probes an unresponsive server with a PING behind everything that was sent, and with a new connection once a second. Returns the
-    /// new connection if that answers first. If the old one is suspect, the first new one is dialled immediately.
-    async fn health_check(&self, session: &Session) -> Option<Identified> {
-        let (mut old, replies) = (session.connection.clone(), session.health.replies());
-        let ping = redis::cmd("PING");
-        let pong = async {
-            if old.send_packed_command(&ping).await.is_err() {
+    /// Waits for a connection that must replace the current one, because that is unresponsive (true) or leads to a replica (false).
+    async fn replacement(&self, session: &Session) -> (Identified, bool) {
+        let (recovered, redial, mut pending) = (|| self.recovered(session), || self.redial(session).boxed(), None);
+        tokio::select! {
+            connected = health_check::replacement(&self.probe, recovered, redial, &mut pending) => (connected, true),
+            connected = self.redial_after_demotion(session) => (connected, false),
+        }
+    }
+
+    /// The name may resolve to a new primary by now. It is tried at most once a second.
+    async fn redial_after_demotion(&self, session: &Session) -> Identified {
+        loop {
+            let last_dial = Instant::now();
+            self.demotion.noticed.notified().await;
+            self.route.prefer_other_addresses();
+            if !self.guard.is_cluster() {
+                self.demotion.notify_others(&session.connection).await;
+            }
+            sleep_until(last_dial + PROBE_INTERVAL).await;
+            if let Ok(connected) = self.dial_and_identify().await {
+                // Discard the notifications from other calls that reached the same replica.
+                let _ = self.demotion.noticed.notified().now_or_never();
+                return connected;
+            }
+        }
+    }
+
+    /// Returns when an unresponsive server has answered a PING behind everything that was sent.
+    async fn recovered(&self, session: &Session) {
+        let (mut old, ping) = (session.connection.clone(), redis::cmd("PING"));
+        let mut pong = pin!(async {
+            if session.connection.clone().send_packed_command(&ping).await.is_err() {
                 // The connection is broken, which also ends the driver.
                 std::future::pending().await
             }
-        };
-        let dialled = async {
-            loop {
-                if !session.health.suspect.swap(false, Ordering::Relaxed) {
-                    sleep(PROBE_INTERVAL).await;
-                }
-                if let Some(connected) = self.dial_and_run_script().await {
-                    return connected;
-                }
-            }
-        };
-        let warned = AtomicBool::new(false);
-        let warning = async {
-            sleep(PROBE_INTERVAL).await;
-            warned.store(true, Ordering::Relaxed);
-            events::warn!(server = %self.traffic.address, "the server is not responding: skipping it until it answers a health check");
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = pong => {}
-            () = warning => {}
-            connected = dialled => {
-                // If the old connection has delivered a reply meanwhile, it is only slow, and other calls wait for its next replies.
-                if session.health.replies() == replies {
-                    return Some(connected);
-                }
-            }
+        });
+        let is_late = timeout(PROBE_INTERVAL, &mut pong).await.is_err();
+        if is_late {
+            events::warn!(server = %self.address(), "the server is not responding: skipping it until it answers a health check");
+            pong.await;
         }
         // Mark the server as responsive immediately: it may just have handed off a lock, and the new holder's next call must reach it.
         session.note_reply();
@@ -240,10 +168,27 @@ impl Inner {
             self.timeouts.set_round_trip(started.elapsed());
         }
         session.note_reply();
-        if warned.into_inner() {
-            events::info!(server = %self.traffic.address, "reconnected to the server");
+        if is_late {
+            events::info!(server = %self.address(), "reconnected to the server");
         }
-        None
+    }
+
+    /// Tries a new connection to an unresponsive server once a second. If the old one is suspect, the first is dialled immediately.
+    async fn redial(&self, session: &Session) -> Identified {
+        loop {
+            let replies = session.health.replies();
+            if !session.health.suspect.swap(false, Ordering::Relaxed) {
+                sleep(PROBE_INTERVAL).await;
+            }
+            // If the old connection delivers a reply meanwhile, it is only slow, and other calls wait for its next replies.
+            let is_silent = || session.health.replies() == replies;
+            if is_silent()
+                && let Some(connected) = self.dial_and_run_script().await
+                && is_silent()
+            {
+                return connected;
+            }
+        }
     }
 
     /// Opens a connection on which the server answers a script, if only with an error. A server that has paused writes still completes
@@ -276,7 +221,7 @@ impl Inner {
             let current = *self.run_id.locked();
             if self.guard.is_cluster() { Ok(Destination::Current) } else { self.route.destination(current).await }
         };
-        self.address_check.until_moved(&self.traffic.address, check).await;
+        self.address_check.until_moved(self.address(), check).await;
         self.pool.clear();
         // Calls in flight are resent, because a grant from the old primary would be unknown to the new one.
         self.abandon(session);
@@ -286,11 +231,10 @@ impl Inner {
     /// keep reporting a primary that has been shut down.
     async fn follow_sentinels(self: Arc<Inner>) {
         loop {
-            self.address_check.until_moved(&self.traffic.address, || self.route.sentinel_destination()).await;
+            self.address_check.until_moved(self.address(), || self.route.sentinel_destination()).await;
             self.route.reset_sentinels();
             self.pool.clear();
-            let session = if let State::Up(session) = &*self.state.borrow() { Some(session.clone()) } else { None };
-            if let Some(session) = session {
+            if let Some(session) = self.supervisor.current() {
                 self.abandon(&session);
             }
         }
@@ -302,11 +246,11 @@ impl Inner {
             // The previous server may still be running, with the dedicated connections open.
             self.pool.clear();
         }
-        self.guard.on_connected(identification, &self.traffic.address);
+        self.guard.on_connected(identification, self.address());
     }
 
     /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.
-    fn serve(
+    fn start_serving(
         self: &Arc<Inner>,
         session: &Session,
         protocol: ProtocolVersion,
@@ -320,7 +264,7 @@ impl Inner {
         } else {
             let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.executor.spawn(async move {
-                if let Ok(standing) = inner.guard.identify(&connection, &inner.route, &inner.traffic.address).await {
+                if let Ok(standing) = inner.guard.identify(&connection, &inner.route, inner.address()).await {
                     inner.on_identified(standing);
                 }
                 inner.notify_observer();
@@ -331,13 +275,13 @@ impl Inner {
             let (connection, registration) = (&connection, &inner.registration);
             let set = Call::command("SET", &[registration.key()]);
             let set = set.with((&registration.text, "PX", registration::TTL.as_millis()));
-            registration.maintain(&inner.traffic.address, || send_command(connection.clone(), set.by_hash())).await
+            registration.maintain(inner.address(), || send_command(connection.clone(), set.by_hash())).await
         });
         // The registration is sent before any call, so that no client holds a lock without being registered.
         if (&mut registering).now_or_never().is_none() {
             tasks.push(self.process.executor.spawn(registering));
         }
-        self.set_state(State::Up(session.clone()));
+        self.supervisor.offer(session.clone());
         let (inner, connection) = (self.clone(), session.connection.clone());
         tasks.push(self.process.executor.spawn(async move { inner.run_restart_guard(&connection).await }));
         if let Some(cache) = self.route.credentials.clone() {

@@ -22,7 +22,7 @@ impl Inner {
         tokio::select! {
             biased;
             () = grace => {}
-            () = self.guard.maintain_roster(connection, &self.traffic.address, || self.demotion.noticed.notify_one()) => {}
+            () = self.guard.maintain_roster(connection, self.address(), || self.demotion.noticed.notify_one()) => {}
         }
     }
 
@@ -38,9 +38,9 @@ impl Inner {
                 _ if !self.guard.must_identify_again(late) => return late,
                 // The server may have been promoted meanwhile, and can now answer the queries that it rejected before.
                 _ => {
-                    let identify = self.guard.identify(connection, &self.route, &self.traffic.address);
+                    let identify = self.guard.identify(connection, &self.route, self.address());
                     if let Ok(Ok(standing)) = timeout(HANDSHAKE_TIMEOUT, identify).await {
-                        self.guard.on_connected(standing, &self.traffic.address);
+                        self.guard.on_connected(standing, self.address());
                         return true;
                     }
                 }

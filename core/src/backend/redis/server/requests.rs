@@ -1,6 +1,6 @@
 //! Sends calls on the shared connection and waits for their replies: timeouts, resending, and the fallback from EVALSHA to EVAL.
 
-use super::state::{Inner, Session, State};
+use super::state::{Inner, Session};
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::errors::{Outcome, classify, connection_lost};
 use crate::backend::redis::{info, sentinel};
@@ -30,15 +30,14 @@ impl Inner {
 
     pub(super) async fn run(&self, call: &Call) -> Result<Reply, BackendError> {
         self.await_credentials().await;
-        let is_unavailable = match &*self.state.borrow() {
-            State::Up(session) => session.is_unresponsive(),
-            State::Down(_) | State::Closed => true,
-            State::Connecting => false,
+        let _permit = if self.is_reachable() {
+            Some(self.waiting_calls.admit(&self.supervisor.admission, call).await)
+        } else {
+            None
         };
-        let _permit = if is_unavailable { None } else { self.admission.admit(call).await };
         let started = Instant::now();
-        let allowance =
-            transfer_time(call.payload_size()) + self.timeouts.in_flight_allowance(self.admission.in_flight());
+        let allowance = transfer_time(call.payload_size())
+            + self.timeouts.in_flight_allowance(self.supervisor.admission.in_flight());
         let timeout = self.timeouts.for_request(call.new_lease_ttl, call.background);
         let mut deadline = started + timeout + allowance;
         let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.with_source()));

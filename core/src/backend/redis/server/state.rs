@@ -1,17 +1,18 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
-use super::{admission::Admission, demotion::Demotion};
-use crate::backend::address_check::AddressCheck;
+use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
 use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId, restart_guard::RestartGuard};
 use crate::backend::registration::Registration;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscriptions;
-use crate::backend::traffic::Traffic;
+use crate::backend::supervisor::address_check::AddressCheck;
+use crate::backend::supervisor::{Supervisor, admission::Admission};
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::AdaptiveTimeout;
 use crate::net::credentials::REFRESH_EVERY;
+use crate::runtime::backoff::Backoff;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::{Process, events};
 use redis::aio::MultiplexedConnection;
@@ -19,14 +20,15 @@ use redis::{RedisResult, Value};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 /// After this many consecutive timeouts, a server counts as unresponsive.
 const UNRESPONSIVE_AFTER: u32 = 2;
+const BACKOFF: Backoff = Backoff::from_millis(10, 100);
 
 pub(super) struct Inner {
-    pub traffic: Traffic,
+    pub supervisor: Supervisor<Session>,
     /// The client's notification channel.
     pub channel: String,
     pub route: Route,
@@ -35,7 +37,6 @@ pub(super) struct Inner {
     /// The server runs scripts, but only with EVAL.
     pub lacks_evalsha: AtomicBool,
     pub process: &'static Process,
-    pub state: watch::Sender<State>,
     /// Asks the connection task for a health check.
     pub probe: Notify,
     pub demotion: Arc<Demotion>,
@@ -45,18 +46,10 @@ pub(super) struct Inner {
     /// Set by `Server::observe`.
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
-    pub admission: Admission,
+    pub waiting_calls: WaitingCalls,
     pub subscriptions: Arc<Subscriptions>,
     pub registration: Arc<Registration>,
     pub pool: Arc<Pool>,
-}
-
-pub(super) enum State {
-    /// Connecting for the first time, or right after a disconnect. A call may wait for this within its timeout.
-    Connecting,
-    Up(Session),
-    Down(BackendError),
-    Closed,
 }
 
 /// One established connection.
@@ -105,6 +98,14 @@ impl Session {
         self.health.consecutive_timeouts.load(Ordering::Relaxed) >= UNRESPONSIVE_AFTER
     }
 
+    fn if_responsive(self) -> Result<Session, BackendError> {
+        if self.is_unresponsive() {
+            Err(BackendError::not_sent("no answer to the last two requests"))
+        } else {
+            Ok(self)
+        }
+    }
+
     /// Whether the connection has been idle for so long that it may have died unnoticed. This process or machine may have been
     /// suspended, and a gateway may have dropped the connection.
     pub(super) fn is_stale(&self, timeouts: &AdaptiveTimeout) -> bool {
@@ -125,52 +126,35 @@ impl Inner {
         // Dedicated connections are not re-authenticated, so they must not outlive a token.
         let max_age = connector.credentials.as_ref().map(|_| REFRESH_EVERY);
         Inner {
-            traffic: Traffic::new(&connector),
+            supervisor: Supervisor::new(&connector, Admission::new(MAX_IN_FLIGHT), BACKOFF),
             channel: setup.channel.clone(),
             process: connector.process,
             route: Route::new(connector),
             timeouts: AdaptiveTimeout::new(&setup.settings),
             guard,
             lacks_evalsha: AtomicBool::new(false),
-            state: watch::Sender::new(State::Connecting),
             probe: Notify::new(),
             demotion: demotion.clone(),
             run_id: Mutex::default(),
             address_check: AddressCheck::default(),
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
-            admission: Admission::new(),
+            waiting_calls: WaitingCalls::default(),
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),
             pool: Arc::new(Pool::new(demotion.noticed.clone(), max_age)),
         }
     }
 
-    /// Returns the current session. It remains usable if the link is closed afterwards.
-    pub(super) fn session(&self) -> Option<Session> {
-        match &*self.state.borrow() {
-            State::Up(session) => Some(session.clone()),
-            _ => None,
-        }
-    }
-
-    /// Changes the state and notifies those who wait for it. `Closed` is final.
-    pub(super) fn set_state(&self, next: State) {
-        self.state.send_if_modified(|state| {
-            let open = !matches!(state, State::Closed);
-            if open {
-                *state = next;
-            }
-            open
-        });
+    pub(super) fn address(&self) -> &str {
+        &self.supervisor.traffic.address
     }
 
     /// Records that this connection has broken. Calls may wait for the next one.
     pub(super) fn note_disconnect(&self, session: &Session) {
-        let was_current = self.state.send_if_modified(|state| {
-            let is_current = matches!(state, State::Up(live) if live.generation == session.generation);
+        let was_current = self.supervisor.withdraw(|live| {
+            let is_current = live.generation == session.generation;
             if is_current {
-                *state = State::Connecting;
                 self.subscriptions.connection_lost();
                 self.guard.on_disconnected();
             }
@@ -200,7 +184,7 @@ impl Inner {
             _ if session.health.abandoned.load(Ordering::Acquire) => Outcome::Disconnected,
             Outcome::Value(value) if !shape.fits(&value) => {
                 let reply = reply_shape::describe(&value);
-                events::warn!(server = %self.traffic.address, reply, "a reply does not match its request: closing the connection");
+                events::warn!(server = %self.address(), reply, "a reply does not match its request: closing the connection");
                 self.abandon(session);
                 let cause = format!("unexpected reply ({reply}), which may belong to another request");
                 Outcome::Failed(BackendError::outcome_unknown(cause))
@@ -220,35 +204,25 @@ impl Inner {
         if session.health.replies() == replies
             && session.health.consecutive_timeouts.fetch_add(1, Ordering::Relaxed) + 1 == UNRESPONSIVE_AFTER
         {
-            events::debug!(server = %self.traffic.address, "the server is not responding: skipping it until it answers a health check");
+            events::debug!(server = %self.address(), "the server is not responding: skipping it until it answers a health check");
             self.probe.notify_one();
         }
     }
 
     /// Returns the session for a call, or why there is none. Returns `None` while connecting.
     pub(super) fn ready(&self) -> Option<Result<Session, BackendError>> {
-        match &*self.state.borrow() {
-            State::Up(session) if session.is_unresponsive() => {
-                Some(Err(BackendError::not_sent("no answer to the last two requests")))
-            }
-            State::Up(session) => Some(Ok(session.clone())),
-            State::Down(error) => Some(Err(error.clone())),
-            State::Closed => Some(Err(BackendError::not_sent("the client is closed"))),
-            State::Connecting => None,
-        }
+        self.supervisor.ready().map(|ready| ready.and_then(Session::if_responsive))
+    }
+
+    /// Whether a call would be sent now, or could wait for a connection.
+    pub(super) fn is_reachable(&self) -> bool {
+        !matches!(self.ready(), Some(Err(_)))
     }
 
     /// Like [`Inner::ready`], but waits for the connection until `timeout` after `started`.
     pub(super) async fn wait_for_session(&self, started: Instant, timeout: Duration) -> Result<Session, BackendError> {
-        let mut changes = self.state.subscribe();
-        loop {
-            if let Some(ready) = self.ready() {
-                return ready;
-            }
-            if timeout_at(started + timeout, changes.changed()).await.is_err() {
-                return Err(self.connect_timeout_error(timeout));
-            }
-        }
+        let session = timeout_at(started + timeout, self.supervisor.connection()).await;
+        session.map_err(|_| self.connect_timeout_error(timeout))??.if_responsive()
     }
 
     /// Explains why there is no connection after `timeout`.
@@ -262,7 +236,7 @@ impl Inner {
         self.guard.on_error(error);
         if error.is_from_replica() {
             if !self.demotion.warned.swap(true, Ordering::Relaxed) {
-                events::warn!(server = %self.traffic.address, "the server is a replica: looking for the new primary");
+                events::warn!(server = %self.address(), "the server is a replica: looking for the new primary");
             }
             self.demotion.noticed.notify_one();
         }

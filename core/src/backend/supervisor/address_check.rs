@@ -66,14 +66,14 @@ fn next_interval() -> Duration {
 
 /// The checks of one address.
 #[derive(Default)]
-pub(super) struct AddressCheck {
+pub(crate) struct AddressCheck {
     /// The address has led to several primaries in turn.
     is_balanced: AtomicBool,
 }
 
 impl AddressCheck {
     /// Runs `check` at intervals, and returns when the address has moved.
-    pub(super) async fn until_moved<Id: PartialEq, F>(&self, server: &str, check: impl Fn() -> F)
+    pub(crate) async fn until_moved<Id: PartialEq, F>(&self, server: &str, check: impl Fn() -> F)
     where
         F: Future<Output = Result<Destination<Id>, BackendError>>,
     {

@@ -1,21 +1,27 @@
-//! Remembers the client's recent releases, because a failover or a restart can undo them.
+//! Remembers and repeats the client's recent releases, because a failover or a restart can undo them.
 //!
 //! A replica or a snapshot may have a lock but not its release. Nobody would renew or release that lock, so it would block its name until
 //! its TTL expires. A release affects only its own token, which is never used again, so it is safe to repeat.
 
-use crate::backend::mode::Mode;
-use crate::backend::request::Release;
-use crate::runtime::clock::Moment;
+use crate::backend::{keys, mode::Mode, reply::Response, request::Release};
+use crate::options::ClientSettings;
+use crate::runtime::clock::{Clock, Moment, SystemClock};
+use futures_util::future::join_all;
 use std::collections::VecDeque;
 use std::time::Duration;
+use tokio::time::sleep;
 
 /// How many releases a client remembers, on all its servers together. This also limits the load that it causes after a failover.
 const MAX_RELEASES: usize = 8192;
 /// The average room for a token and a key, in bytes.
 const BYTES_PER_RELEASE: usize = 128;
+/// How many releases are in flight together. The client's other calls wait behind them.
+const BATCH: usize = 8;
+/// The delay after a batch of which none got through. It is just over the grace period of Redis.
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(2100);
 
 /// The releases whose locks could still be on a server, oldest first. Recording one needs no allocation of its own.
-pub(super) struct RecentReleases {
+pub(crate) struct RecentReleases {
     capacity: usize,
     entries: VecDeque<Entry>,
     /// The token and the lock key of each entry.
@@ -29,7 +35,7 @@ struct Entry {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Terms {
+pub(crate) struct Terms {
     pub mode: Mode,
     /// When the lock has expired on every server, released or not.
     pub expires: Moment,
@@ -39,7 +45,7 @@ pub(super) struct Terms {
 
 /// A release to repeat.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Released {
+pub(crate) struct Released {
     pub token: Vec<u8>,
     pub key: String,
     pub terms: Terms,
@@ -47,13 +53,13 @@ pub(super) struct Released {
 
 impl RecentReleases {
     /// Creates the log for one of a client's `servers`.
-    pub(super) fn new(servers: usize) -> RecentReleases {
+    pub(crate) fn new(servers: usize) -> RecentReleases {
         let capacity = (MAX_RELEASES / servers.next_power_of_two()).max(1);
         RecentReleases { capacity, entries: VecDeque::new(), bytes: VecDeque::new() }
     }
 
     /// Records a release of a lock that expires within `ttl`. If the log is full, the oldest releases are forgotten.
-    pub(super) fn record(&mut self, Release { keys, token, delay }: Release<'_>, ttl: Duration, now: Moment) {
+    pub(crate) fn record(&mut self, Release { keys, token, delay }: Release<'_>, ttl: Duration, now: Moment) {
         let size = token.len() + keys.lock.len();
         while let Some(oldest) = self.entries.front()
             && (oldest.terms.expires <= now
@@ -70,7 +76,7 @@ impl RecentReleases {
     }
 
     /// Returns the releases whose locks may not have expired, newest first: a failover most likely undid those.
-    pub(super) fn unexpired(&self, now: Moment) -> VecDeque<Released> {
+    pub(crate) fn unexpired(&self, now: Moment) -> VecDeque<Released> {
         let (mut bytes, mut releases) = (self.bytes.iter().copied(), VecDeque::new());
         for &Entry { token_len, key_len, terms } in &self.entries {
             let [token, key] = [token_len, key_len].map(|len| bytes.by_ref().take(len).collect::<Vec<_>>());
@@ -82,10 +88,37 @@ impl RecentReleases {
     }
 }
 
+/// Repeats each release until it is answered or its lock has expired. `send` returns `None` if the client is closed.
+pub(crate) async fn repeat<T>(
+    mut releases: VecDeque<Released>,
+    settings: &ClientSettings,
+    send: impl Fn(Release<'_>) -> Option<Response<T>>,
+) {
+    let send = |released: Released| {
+        let (Released { token, key, terms }, now) = (&released, SystemClock.now());
+        // The server must not end the rest of a delay early, although it counts whole milliseconds on its own clock.
+        let delay = match terms.delayed_until.since(now) {
+            Duration::ZERO => Duration::ZERO,
+            rest => rest.mul_f64(1.0 + settings.drift) + Duration::from_millis(1),
+        };
+        let keys = keys::from_lock_key(key, settings, terms.mode).filter(|_| now < terms.expires);
+        let reply = keys.and_then(|keys| send(Release { keys: &keys, token, delay }));
+        async move { reply?.await.is_err_and(|error| !error.permanent).then_some(released) }
+    };
+    while !releases.is_empty() {
+        let failed = join_all(releases.drain(..releases.len().min(BATCH)).map(&send)).await;
+        // One node of a cluster may be down, so a failure does not hold up the other releases.
+        let all_failed = failed.iter().all(Option::is_some);
+        releases.extend(failed.into_iter().flatten());
+        if all_failed {
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::keys;
     use crate::options::ClientOptions;
 
     fn at(seconds: u64) -> Moment {
