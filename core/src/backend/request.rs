@@ -2,6 +2,7 @@
 
 use crate::backend::keys::Keys;
 use std::time::Duration;
+use tokio::time::Instant;
 
 pub(crate) struct Acquire<'a> {
     pub keys: &'a Keys,
@@ -13,6 +14,9 @@ pub(crate) struct Acquire<'a> {
     pub if_busy: IfBusy,
     /// The lock's TTL, which scales the grace period after a restart. `None` for a holder that restores its lock, and so goes first.
     pub new_lease_ttl: Option<Duration>,
+    /// When the caller gives up, if it does so during a request.
+    #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
+    pub wait_deadline: Option<Instant>,
     /// The caller waits anyway, so a late reply is better than a retry.
     pub background: bool,
     /// The backend has signalled the waiter's turn, so this request is as urgent as a claim.

@@ -70,7 +70,8 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         let (ttl, label) = (whole_ms(request.ttl), request.label.to_owned());
         S::expect_acquire(&self.0.database, ttl);
         let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
-        let priority = if request.new_lease_ttl.is_some() { Priority::NewLease } else { Priority::Normal };
+        let priority =
+            request.new_lease_ttl.map_or(Priority::Normal, |ttl| Priority::of_new_lease(ttl, request.wait_deadline));
         let operation = Operation::on_token(&request.keys.lock, request.token);
         let operation =
             Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
@@ -131,7 +132,10 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
 
     fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {
         let old = by_holder(grant);
-        let operation = Operation { priority: Priority::NewLease, ..Operation::on_token(&grant.keys.lock, new_token) };
+        let operation = Operation {
+            priority: Priority::of_new_lease(ttl, None),
+            ..Operation::on_token(&grant.keys.lock, new_token)
+        };
         self.run(
             operation,
             move |session, op| async move { session.adopt(old.contender(), &op.token, whole_ms(ttl)).await },

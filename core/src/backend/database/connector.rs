@@ -22,6 +22,7 @@ pub(super) struct Connector<S> {
     /// How long a call waits for the next connection.
     wait: Mutex<Duration>,
     backoff_ended: Notify,
+    pub move_watch: MoveWatch,
     pub subscriptions: Arc<Subscriptions>,
 }
 
@@ -33,7 +34,6 @@ pub(super) struct Connected<S> {
     timed_out: OnceLock<bool>,
     given_up: Notify,
     pub overdue: Overdue,
-    pub move_watch: MoveWatch,
 }
 
 impl<S> std::ops::Deref for Connected<S> {
@@ -49,7 +49,15 @@ impl<S: DatabaseSession> Connector<S> {
         let admission = Admission::new([S::IN_FLIGHT, S::RENEWALS_IN_FLIGHT, S::IN_FLIGHT.div_ceil(4), 0]);
         let (supervisor, wait) =
             (Supervisor::new(&database.endpoint, admission, AFTER_FAILURE), Mutex::new(LOGIN_TIMEOUT));
-        Connector { database, supervisor, wait, backoff_ended: Notify::new(), subscriptions: Arc::default() }
+        let move_watch = MoveWatch::new(S::HAS_EQUAL_NODES);
+        Connector {
+            database,
+            supervisor,
+            wait,
+            move_watch,
+            backoff_ended: Notify::new(),
+            subscriptions: Arc::default(),
+        }
     }
 
     /// Closes the connection permanently.
@@ -186,9 +194,11 @@ impl<S: DatabaseSession> Transport for Logins<'_, S> {
 
     async fn serve(&mut self, (node, session, mut driver): Opened<S>) {
         let (this, database) = (self.connector, &self.connector.database);
-        let (login, move_watch, since) = (database.login(), MoveWatch::new(node), Instant::now());
+        let (login, since) = (database.login(), Instant::now());
         let (timed_out, given_up, overdue) = Default::default();
-        let session = Arc::new(Connected { session, login, timed_out, given_up, overdue, move_watch });
+        let session = Arc::new(Connected { session, login, timed_out, given_up, overdue });
+        // The login has resolved the name.
+        this.move_watch.end_lookup();
         this.supervisor.offer(session.clone());
         let Overdue { added, operations, .. } = &session.overdue;
         let log_in_elsewhere = || login_race::log_in(database, Some(Previous { node, is_suspect: true })).boxed();
@@ -203,10 +213,10 @@ impl<S: DatabaseSession> Transport for Logins<'_, S> {
             }
             () = (self.on_connection)() => {}
             () = this.wake_waiters(&session) => {}
-            () = session.move_watch.run(database, &session.session) => {}
+            () = this.move_watch.run(database, &session.session, node) => {}
         }
         this.give_up(&session, false);
-        session.move_watch.end_check();
+        this.move_watch.end_lookup();
         this.subscriptions.connection_lost();
         // The next connection may lead to a server that lacks this client's locks, so the leases check theirs now.
         database.setup.observer.server_changed();

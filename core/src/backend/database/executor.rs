@@ -69,9 +69,17 @@ pub(super) enum Priority {
     Normal,
     /// Keeps a lease with this TTL alive, so it never waits behind other operations.
     Renewal(Duration),
-    /// Waits briefly for an overdue address check, and for this client's background releases of the key: a caller that drops a lease and
-    /// acquires again must not meet it.
-    NewLease,
+    /// Waits for an overdue lookup of the name, until this time at most. It also waits briefly for this client's background releases of the
+    /// key: a caller that drops a lease and acquires again must not meet it.
+    NewLease(Instant),
+}
+
+impl Priority {
+    /// A lookup may take a quarter of the lease's TTL and of the caller's wait, so that it never makes the call fail.
+    pub(super) fn of_new_lease(ttl: Duration, wait_deadline: Option<Instant>) -> Priority {
+        let now = Instant::now();
+        Priority::NewLease(now + wait_deadline.map_or(ttl, |deadline| ttl.min(deadline - now)) / 4)
+    }
 }
 
 /// The code of an operation. It is cloned for each run.
@@ -256,11 +264,11 @@ impl<S: DatabaseSession> Executor<S> {
             _ => Lane::Ordinary,
         };
         let session = self.connector.connection().await?;
-        if matches!(operation.priority, Priority::NewLease) {
-            session.move_watch.before_new_lease().await;
+        if let Priority::NewLease(limit) = operation.priority {
+            self.connector.move_watch.before_new_lease(limit).await;
         }
         // This follows the login, because the releases wait for the same connection.
-        if matches!(operation.priority, Priority::NewLease) && self.traffic().background.count() > 0 {
+        if matches!(operation.priority, Priority::NewLease(_)) && self.traffic().background.count() > 0 {
             let releases = self.background_by_key.get_or_default(&operation.key);
             let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }

@@ -20,8 +20,8 @@ pub(crate) struct Info {
     pub run_id: String,
     /// Changes with each restart and each promotion.
     replication_id: String,
-    /// The server was a replica before, or has loaded the snapshot of a server that had one.
-    pub was_promoted: bool,
+    /// The replication ID of the server's former primary, or of the snapshot that it has loaded.
+    former_replication_id: Option<String>,
     /// `master`, `slave` or `sentinel`; empty if the server does not report it.
     pub role: String,
     pub is_cluster: bool,
@@ -80,6 +80,16 @@ pub(super) fn is_primary(reply: Value) -> bool {
 }
 
 impl Info {
+    /// Whether the server was a replica before, or has loaded the snapshot of a server that had one.
+    pub(crate) fn was_promoted(&self) -> bool {
+        self.former_replication_id.is_some()
+    }
+
+    /// Whether this primary has taken over from `other`: it was its replica, or `other` is no primary any more.
+    pub(super) fn succeeds(&self, other: &Info) -> bool {
+        other.role == "slave" || self.former_replication_id.as_ref() == Some(&other.replication_id)
+    }
+
     /// The time since the server was promoted, or since its start if that is shorter. Redis does not report it, so the first client that
     /// connects afterwards records it in a key.
     pub(crate) async fn since_promotion(
@@ -130,7 +140,7 @@ fn parse(reply: &str) -> Info {
     Info {
         run_id: field("run_id"),
         replication_id: field("master_replid"),
-        was_promoted: field("master_replid2").contains(|digit| digit != '0'),
+        former_replication_id: Some(field("master_replid2")).filter(|id| id.contains(|digit| digit != '0')),
         is_cluster: reply.contains("_mode:cluster"),
         role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
         uptime: Duration::from_secs(uptime.saturating_sub(1)),
@@ -151,9 +161,9 @@ mod tests {
         );
         let info = parse(&reply);
         assert_eq!((&*info.run_id, &*info.role, info.uptime), ("ab12", "master", Duration::from_secs(60)));
-        assert_eq!((info.was_promoted, &info.eviction_policy), (false, &None), "nothing is evicted without a limit");
+        assert_eq!((info.was_promoted(), &info.eviction_policy), (false, &None), "nothing is evicted without a limit");
         let promoted = parse(&reply.replace(&zeros, "ef56").replace("maxmemory:0", "maxmemory:9"));
-        assert!(promoted.was_promoted && promoted.eviction_policy.as_deref() == Some("allkeys-lru"));
+        assert!(promoted.was_promoted() && promoted.eviction_policy.as_deref() == Some("allkeys-lru"));
         assert_eq!(parse("nonsense"), Info::default());
     }
 }

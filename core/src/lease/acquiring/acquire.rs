@@ -251,7 +251,8 @@ impl AcquireState<'_> {
     async fn round(&mut self) -> Result<Lease, FailedRound> {
         self.count_attempt();
         let if_busy = if self.polling { IfBusy::Poll } else { IfBusy::Return };
-        let run = || Round::start(self.client, self.keys, self.settings, if_busy).run(self.wait_deadline);
+        let run =
+            || Round::start(self.client, self.keys, self.settings, if_busy, self.wait_deadline).run(self.wait_deadline);
         let has_time = || self.client.backends[0].connection().quorum_time_us().is_some();
         let sent_time = has_time();
         let mut granted = run().await?;

@@ -61,7 +61,13 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) fn start(client: &Arc<ClientState>, keys: &Keys, settings: &LockSettings, if_busy: IfBusy) -> Round {
+    pub(super) fn start(
+        client: &Arc<ClientState>,
+        keys: &Keys,
+        settings: &LockSettings,
+        if_busy: IfBusy,
+        wait_deadline: Option<Instant>,
+    ) -> Round {
         let n = client.backends.len();
         let token = token::generate(&*client.rng, &client.uuid, keys);
         let (started, server_ttl) = (client.clock.now(), settings.server_ttl(client.settings.drift));
@@ -74,6 +80,7 @@ impl Round {
             label: settings.label.as_deref().unwrap_or_default(),
             if_busy,
             new_lease_ttl: Some(settings.ttl),
+            wait_deadline,
             background: false,
             is_claim: false,
         };

@@ -57,6 +57,7 @@ async fn probe_server(client: &ClientState, backend: &dyn Backend, locks: &[keys
             label,
             if_busy,
             new_lease_ttl,
+            wait_deadline: None,
             background: false,
             is_claim: false,
         };

@@ -47,7 +47,7 @@ impl Inner {
             nodes.iter().filter(|node| node.server.is_cluster()).filter_map(|node| node.server.run_id()).collect();
         // A server that is not in a cluster checks its own address.
         let Some(&first) = known.first() else { return Ok(Destination::Current) };
-        let found = join_all(hosts.iter().map(|host| host.destination(Some(first)))).await;
+        let found = join_all(hosts.iter().map(|host| host.destination(Some(first), None))).await;
         let is_unknown =
             |it: &Destination| matches!(it, Destination::Other(ServerId::Run(run)) if !known.contains(run));
         if !found.iter().flatten().all(is_unknown) {

@@ -3,10 +3,11 @@
 use super::aliases::Aliases;
 use super::table::{Node, Table};
 use crate::backend::hash_tag::hash_slot;
+use crate::backend::redis::connection::primary::ServerId;
 use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::{connection::Connector, server::Server};
 use crate::backend::setup::Setup;
-use crate::backend::supervisor::address_check::AddressCheck;
+use crate::backend::supervisor::address_check::{AddressCheck, Policy};
 use crate::backend::traffic::Traffic;
 use crate::net::url::Location;
 use crate::runtime::executor::Task;
@@ -23,7 +24,7 @@ pub(super) struct Inner {
     on_change: Arc<dyn Fn() + Send + Sync>,
     table: RwLock<Table>,
     pub aliases: Aliases,
-    pub address_check: AddressCheck,
+    pub address_check: AddressCheck<ServerId>,
     pub refreshed: Notify,
     pub table_changes: watch::Sender<()>,
     /// Notified when the table is wrong, or a node does not answer.
@@ -46,7 +47,7 @@ impl Inner {
                 on_change,
                 table: RwLock::default(),
                 aliases: Aliases::default(),
-                address_check: AddressCheck::default(),
+                address_check: AddressCheck::new(Policy::PROMPT),
                 refreshed: Notify::new(),
                 table_changes: watch::Sender::new(()),
                 stale: Notify::new(),

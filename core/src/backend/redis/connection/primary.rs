@@ -1,13 +1,19 @@
 //! Finds the primary behind one host, which may have several addresses, and may lead to another server than it did before.
 
 use super::connect_error::ConnectError;
-use super::connector::{Connected, Connector, Greeting};
-use crate::backend::redis::info::RunId;
+use super::connector::{Connected, Connector, Greeting, HANDSHAKE_TIMEOUT};
+use crate::backend::redis::info::{self, Info, RunId};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::tcp::first_success;
 use crate::net::url::Location;
+use redis::aio::MultiplexedConnection;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A server with less uptime may be a former primary that has restarted, and that the sentinels have not demoted yet.
+const RECENT_START: Duration = Duration::from_secs(120);
 
 /// What distinguishes one destination from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,10 +58,15 @@ impl Connector {
         self.resolver.last_good().into_iter().for_each(|peer| self.resolver.record_replica(peer));
     }
 
-    /// Finds out where the host leads now. `current` is the run ID of the server in use, if it reports one.
+    /// Finds out where the host leads now. `current` is the run ID of the server in use, if it reports one. With the connection
+    /// `in_use`, this also recognizes a [new server](Destination::New).
     ///
     /// A virtual IP or a proxy moves without a change in DNS, so this opens a connection and closes it again.
-    pub(crate) async fn destination(&self, current: Option<RunId>) -> Result<Destination, BackendError> {
+    pub(crate) async fn destination(
+        &self,
+        current: Option<RunId>,
+        in_use: Option<&MultiplexedConnection>,
+    ) -> Result<Destination, BackendError> {
         // `None` stands for an address that needs no lookup.
         let peers: Vec<_> = match &self.address.location {
             Location::Tcp { host, port, .. } if host.parse::<IpAddr>().is_err() && !cfg!(quorlock_sim) => {
@@ -69,13 +80,22 @@ impl Connector {
             return Ok(other.map_or(Destination::Current, |peer| Destination::Other(ServerId::Address(peer))));
         };
         let attempts = peers.into_iter().map(|peer| async move { Ok((peer, self.primary_at(peer).await?)) });
-        let (peer, run) = first_success(attempts).await?;
-        Ok(if run == current {
+        let (peer, found) = first_success(attempts).await?;
+        let (is_current, id) = (|info: &Info| RunId::of(info) == current, ServerId::Run(RunId::of(&found)));
+        Ok(if is_current(&found) {
             Destination::Current
-        } else if own_peer.is_some() && own_peer != peer && self.primary_at(own_peer).await == Ok(current) {
+        } else if own_peer.is_some()
+            && own_peer != peer
+            && self.primary_at(own_peer).await.is_ok_and(|it| is_current(&it))
+        {
             Destination::Several
+        } else if let Some(connection) = in_use.filter(|_| found.uptime < RECENT_START)
+            // A replication ID changes when the first replica connects, so it is read now.
+            && !timeout(HANDSHAKE_TIMEOUT, info::fetch_role(connection)).await.is_ok_and(|own| found.succeeds(&own))
+        {
+            Destination::New(id)
         } else {
-            Destination::Other(ServerId::Run(run))
+            Destination::Other(id)
         })
     }
 
@@ -99,8 +119,8 @@ impl Connector {
         }
     }
 
-    /// Returns the run ID of the server at `peer`. Fails with READONLY if that is a replica.
-    async fn primary_at(&self, peer: Option<SocketAddr>) -> Result<RunId, BackendError> {
+    /// Identifies the server at `peer`. Fails with READONLY if that is a replica.
+    async fn primary_at(&self, peer: Option<SocketAddr>) -> Result<Info, BackendError> {
         let info = self.connect_for_check(peer).await?.fetch_role().await?;
         if info.run_id.is_empty() {
             return Err(BackendError::not_sent("the server does not answer INFO"));
@@ -110,7 +130,7 @@ impl Connector {
             let error = BackendError::not_sent("the server is not a primary");
             return Err(BackendError { code: "READONLY".to_owned(), ..error });
         }
-        Ok(RunId::of(&info))
+        Ok(info)
     }
 }
 
@@ -204,7 +224,7 @@ mod tests {
         let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
         let current =
             RunId::of(&once_resolved(async || connector.connect_to_primary().await?.fetch_role().await).await);
-        let other = Destination::Other(ServerId::Run(connector.primary_at(Some(new.1)).await.unwrap()));
+        let other = Destination::Other(ServerId::Run(RunId::of(&connector.primary_at(Some(new.1)).await.unwrap())));
         for (addresses, with_info, without_info) in [
             (vec![replica.1, old.1], Destination::Current, Destination::Current),
             (vec![new.1, old.1], Destination::Several, Destination::Current),
@@ -212,10 +232,10 @@ mod tests {
             (vec![replica.1, new.1], other, Destination::Other(ServerId::Address(new.1.min(replica.1)))),
         ] {
             *ADDRESSES.locked() = addresses;
-            let found = once_resolved(async || connector.destination(Some(current)).await).await;
+            let found = once_resolved(async || connector.destination(Some(current), None).await).await;
             // On a slow machine, the second address may answer first.
             assert!(found == with_info || (with_info, found) == (Destination::Several, Destination::Current));
-            assert_eq!(once_resolved(async || connector.destination(None).await).await, without_info);
+            assert_eq!(once_resolved(async || connector.destination(None, None).await).await, without_info);
         }
         assert_eq!(connector.resolver.last_good(), Some(old.1), "dedicated connections stay with the shared one");
     }

@@ -182,7 +182,7 @@ impl RestartGuard {
         self.validate(&info, server)?;
         let uptime = Age::now(info.uptime);
         let (mut primary_age, mut write_error) = (uptime, None);
-        if self.members.guarded && info.was_promoted {
+        if self.members.guarded && info.was_promoted() {
             primary_age = match timeout(BOOKKEEPING_TIME, self.since_promotion(&info, connection, route)).await {
                 Ok(Ok(age)) => Age::now(age),
                 Ok(Err(error)) => {

@@ -219,7 +219,11 @@ impl Inner {
         }
         let check = || async {
             let current = *self.run_id.locked();
-            if self.guard.is_cluster() { Ok(Destination::Current) } else { self.route.destination(current).await }
+            if self.guard.is_cluster() {
+                Ok(Destination::Current)
+            } else {
+                self.route.destination(current, Some(&session.connection)).await
+            }
         };
         self.address_check.until_moved(self.address(), check).await;
         self.pool.clear();

@@ -1,13 +1,14 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
 use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
+use crate::backend::redis::connection::primary::ServerId;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
 use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId, restart_guard::RestartGuard};
 use crate::backend::registration::Registration;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscriptions;
-use crate::backend::supervisor::address_check::AddressCheck;
+use crate::backend::supervisor::address_check::{AddressCheck, Policy};
 use crate::backend::supervisor::{Supervisor, admission::Admission};
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::AdaptiveTimeout;
@@ -42,7 +43,7 @@ pub(super) struct Inner {
     pub demotion: Arc<Demotion>,
     /// The run ID of the server that was identified last, if it reports one.
     pub run_id: Mutex<Option<RunId>>,
-    pub address_check: AddressCheck,
+    pub address_check: AddressCheck<ServerId>,
     /// Set by `Server::observe`.
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
@@ -136,7 +137,7 @@ impl Inner {
             probe: Notify::new(),
             demotion: demotion.clone(),
             run_id: Mutex::default(),
-            address_check: AddressCheck::default(),
+            address_check: AddressCheck::new(Policy::PROMPT),
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
             waiting_calls: WaitingCalls::default(),

@@ -69,6 +69,7 @@ impl QueuedAcquire<'_> {
                 // Joining the queue before the subscription is confirmed could lose the wake-up.
                 if_busy: connection.map_or(IfBusy::Return, |_| IfBusy::Queue(self.ticket)),
                 new_lease_ttl: Some(self.settings.ttl),
+                wait_deadline: self.wait_deadline,
                 background: true,
                 is_claim,
             });

@@ -48,6 +48,7 @@ pub(super) struct QueuedAcquire<'a> {
     pub server_ttl: Duration,
     pub token: String,
     pub mailbox: Mailbox,
+    pub wait_deadline: Option<Instant>,
     /// Sent with every acquire, because a handoff removes our entry from the queue.
     pub ticket: i64,
     pub entries: Vec<QueueEntry>,
@@ -77,6 +78,7 @@ impl<'a> QueuedAcquire<'a> {
             QueueEntry::new(subscription, client.clock.now(), now + backend.connection().timeout())
         });
         QueuedAcquire {
+            wait_deadline: acquire.wait_deadline,
             client,
             keys,
             settings,
