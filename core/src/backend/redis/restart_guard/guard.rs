@@ -56,6 +56,8 @@ enum Grace {
 /// The result of identifying a server on a new connection. It takes effect in [`RestartGuard::on_connected`].
 pub(crate) struct Identification {
     pub run: Option<RunId>,
+    /// Keeps the client's other URLs off this server. It must live as long as the connection.
+    pub reservation: Option<Arc<()>>,
     identity: Option<Identity>,
     /// Why the server cannot accept writes yet, if a request has revealed that.
     write_error: Option<BackendError>,
@@ -180,6 +182,7 @@ impl RestartGuard {
             Err(BackendError { cause, .. }) => return self.unidentified(&cause, server),
         };
         self.validate(&info, server)?;
+        let reservation = Some(self.members.reserve(self.index, &info.run_id)?);
         let uptime = Age::now(info.uptime);
         let (mut primary_age, mut write_error) = (uptime, None);
         if self.members.guarded && info.was_promoted() {
@@ -206,6 +209,7 @@ impl RestartGuard {
         let run = Some(RunId::of(&info));
         Ok(Identification {
             run,
+            reservation,
             identity: Some(Identity { run: info.run_id, uptime, primary_age, roster }),
             write_error,
         })
@@ -246,12 +250,6 @@ impl RestartGuard {
             return Err(BackendError::refused(CLUSTER_NODES_AS_QUORUM));
         }
         self.record_cluster_mode(info);
-        if !self.members.reserve(self.index, &info.run_id) {
-            return Err(BackendError::refused(
-                "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
-                 primary belong in one URL",
-            ));
-        }
         Ok(())
     }
 
@@ -262,7 +260,7 @@ impl RestartGuard {
         }
         let message = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
         self.warn_degraded(&BackendError::refused(cause), message, server);
-        Ok(Identification { run: None, identity: None, write_error: None })
+        Ok(Identification { run: None, reservation: None, identity: None, write_error: None })
     }
 
     /// Warns, once per client and server, about a permanent error that weakens the guard.

@@ -11,10 +11,11 @@ use super::age::Age;
 use super::quorum_clock::QuorumClock;
 use super::roster::{Entry, Replacement, Roster};
 use crate::backend::vote::Vote;
+use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::sync::Locked;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -22,6 +23,10 @@ use tokio::sync::watch;
 const MARGIN: Duration = Duration::from_millis(1300);
 /// Servers whose uptimes differ by less than this started together. Uptime is reported in whole seconds.
 const SAME_START: Duration = Duration::from_millis(2500);
+
+const SAME_SERVER: &str = "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
+    primary belong in one URL";
+pub(crate) const CHANGED_URL: &str = "the server was behind another URL of this client until now";
 
 /// What a server reports about itself.
 pub(super) struct Identity {
@@ -36,6 +41,8 @@ pub(super) struct Identity {
 struct Member {
     /// The run ID on the newest connection, which may not be in use yet.
     latest_run: String,
+    /// Lives as long as that connection does.
+    reservation: Weak<()>,
     identity: Option<Identity>,
     /// The run ID before that of `identity`.
     retired_run: String,
@@ -92,14 +99,26 @@ impl Members {
         !self.all.locked()[index].latest_run.is_empty()
     }
 
-    /// Records the run ID behind an address. Returns false if another address leads to the same server.
-    pub(super) fn reserve(&self, index: usize, run: &str) -> bool {
+    /// Reserves a server for one address, until the result is dropped with its connection.
+    ///
+    /// If another address had it before, this fails once. That fails the calls that wait for this connection, and which the server may
+    /// have answered on the other one.
+    pub(super) fn reserve(&self, index: usize, run: &str) -> Result<Arc<()>, BackendError> {
         let mut all = self.all.locked();
-        let free = all.iter().enumerate().all(|(other, member)| other == index || member.latest_run != run);
-        if free {
-            run.clone_into(&mut all[index].latest_run);
+        match all.iter().position(|member| member.latest_run == run) {
+            Some(other) if other != index && all[other].reservation.strong_count() > 0 => {
+                Err(BackendError::refused(SAME_SERVER))
+            }
+            Some(other) if other != index => {
+                all[other].latest_run.clear();
+                Err(BackendError::not_sent(CHANGED_URL))
+            }
+            own => {
+                let reservation = own.and_then(|_| all[index].reservation.upgrade()).unwrap_or_default();
+                (all[index].latest_run, all[index].reservation) = (run.to_owned(), Arc::downgrade(&reservation));
+                Ok(reservation)
+            }
         }
-        free
     }
 
     /// Records the server behind a new connection, if it has identified itself. Returns whether its run ID has changed.
@@ -318,6 +337,18 @@ mod tests {
 
     fn votes(members: &Members) -> [Vote; 3] {
         [0, 1, 2].map(|index| members.vote(index, SystemClock.now()))
+    }
+
+    #[test]
+    fn a_server_changes_its_url_only_after_its_connection_has_ended_and_waiting_calls_have_failed() {
+        let members = Members::new(&ClientOptions::default().resolve().unwrap(), 3);
+        let (first, replacement) = (members.reserve(0, "a").unwrap(), members.reserve(0, "a").unwrap());
+        drop(first);
+        assert_eq!(members.reserve(1, "a").unwrap_err().cause, SAME_SERVER);
+        drop(replacement);
+        assert_eq!(members.reserve(1, "a").unwrap_err().cause, CHANGED_URL);
+        let _moved = members.reserve(1, "a").unwrap();
+        assert_eq!(members.reserve(0, "a").unwrap_err().cause, SAME_SERVER);
     }
 
     #[test]

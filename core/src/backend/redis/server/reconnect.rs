@@ -2,7 +2,11 @@
 
 use super::state::{Inner, Session};
 use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
-use crate::backend::redis::{errors::send_command, restart_guard::Identification, script::Call};
+use crate::backend::redis::{
+    errors::send_command,
+    restart_guard::{CHANGED_URL, Identification},
+    script::Call,
+};
 use crate::backend::registration;
 use crate::backend::subscriptions::next_generation;
 use crate::backend::supervisor::{Transport, health_check};
@@ -59,8 +63,7 @@ impl Transport for &Arc<Inner> {
             let (Connected { connection, driver, protocol, round_trip }, standing) = connected;
             self.timeouts.set_round_trip(round_trip);
             let mut driver_task = self.process.executor.spawn(driver);
-            let session =
-                Session::new(connection, next_generation(), standing.as_ref().and_then(|standing| standing.run));
+            let session = Session::new(connection, next_generation(), standing.as_ref());
             let serving = self.start_serving(&session, protocol, standing);
             let unresponsive;
             (connected, unresponsive) = tokio::select! {
@@ -113,7 +116,7 @@ impl Inner {
             match identity {
                 Ok(standing) => return Ok((connected, Some(standing))),
                 // This is treated like a disconnect a moment later: calls keep waiting for the next connection.
-                Err(error) if !error.permanent && retries < 3 => retries += 1,
+                Err(error) if !error.permanent && error.cause != CHANGED_URL && retries < 3 => retries += 1,
                 Err(error) => return Err(error),
             }
         }

@@ -4,7 +4,12 @@ use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls}
 use crate::backend::redis::connection::primary::ServerId;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
-use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId, restart_guard::RestartGuard};
+use crate::backend::redis::{
+    connection::Connector,
+    errors::Outcome,
+    info::RunId,
+    restart_guard::{Identification, RestartGuard},
+};
 use crate::backend::registration::Registration;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscriptions;
@@ -76,6 +81,7 @@ pub(super) struct Health {
     /// The connection is being closed, so its replies no longer count.
     abandoned: AtomicBool,
     pub abandon: Notify,
+    _reservation: Option<Arc<()>>,
 }
 
 impl Health {
@@ -90,8 +96,14 @@ impl Health {
 }
 
 impl Session {
-    pub(super) fn new(connection: MultiplexedConnection, generation: u64, run_id: Option<RunId>) -> Session {
-        let health = Arc::new(Health { last_reply: AtomicU64::new(SystemClock.now().0), ..Health::default() });
+    pub(super) fn new(
+        connection: MultiplexedConnection,
+        generation: u64,
+        identity: Option<&Identification>,
+    ) -> Session {
+        let (run_id, _reservation) = identity.map(|it| (it.run, it.reservation.clone())).unwrap_or_default();
+        let health =
+            Arc::new(Health { last_reply: AtomicU64::new(SystemClock.now().0), _reservation, ..Health::default() });
         Session { connection, generation, run_id, opened: Instant::now(), health }
     }
 
