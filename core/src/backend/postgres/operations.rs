@@ -20,11 +20,13 @@ use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
 /// How long a test notification may take from one of the client's connections to the other.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
-const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', \
+/// `pg_is_in_recovery` is volatile, which keeps Pgpool-II from sending this statement and the next to a standby.
+const SETTINGS: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     current_setting('default_transaction_isolation') <> 'read committed', pg_backend_pid(), \
     current_setting('server_version_num')::int8";
 /// A promoted standby has the system identifier of its primary, so the start time identifies a server.
-const SERVER_ID: &str = "SELECT current_setting('transaction_read_only') = 'on', (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
+const SERVER_ID: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
+    (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
 const READ_WITH_TIME: &str = "SELECT quorlock.read($1), (date_part('epoch', clock_timestamp()) * 1e6)::int8";
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
