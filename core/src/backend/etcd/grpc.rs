@@ -91,7 +91,7 @@ impl Txn {
         self
     }
 
-    /// Reads the first key of a range, without its value.
+    /// Reads the first key of a range, without its value and its lease.
     pub(super) fn list_first(self, keys: &KeyRange) -> Txn {
         self.operation(Operation::Range(RangeRequest { limit: 1, keys_only: true, ..range(keys) }))
     }
@@ -104,7 +104,7 @@ impl Txn {
         self.operation(Operation::Range(keys))
     }
 
-    /// Reads keys without their values.
+    /// Reads keys without their values. From etcd 3.7 on, their leases are omitted too.
     pub(super) fn list(self, keys: &KeyRange) -> Txn {
         self.operation(Operation::Range(RangeRequest { keys_only: true, ..range(keys) }))
     }

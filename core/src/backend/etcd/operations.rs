@@ -69,8 +69,9 @@ impl DatabaseSession for Etcd {
         Ok(Box::pin(self.waiter_leases.clone().keep_alive(self.database.clone(), self.grpc.clone())))
     }
 
+    /// A refusal is an answer too: some versions report their status only to root.
     async fn is_responsive(&self) -> bool {
-        self.grpc.status().await.is_ok()
+        self.grpc.status().await.err().is_none_or(|error| error.permanent)
     }
 
     fn expect_acquire(database: &Database, ttl: Duration) {
@@ -98,7 +99,7 @@ impl DatabaseSession for Etcd {
             (held, Vec::new())
         } else {
             // Only this token's keys are deleted, so a late or repeated release cannot affect a later lock on the same lease.
-            let txn = [&holder, &waiter].iter().fold(Txn::default(), |txn, key| txn.list(&single_key(key)).delete(key));
+            let txn = [&holder, &waiter].iter().fold(Txn::default(), |txn, key| txn.read(&single_key(key)).delete(key));
             let entries = self.grpc.run(txn.list_first(&self.waiters(contender.key))).await?.entries;
             let (own, others): (Vec<_>, Vec<_>) =
                 entries.into_iter().partition(|entry| entry.token() == contender.token);
@@ -173,7 +174,7 @@ impl DatabaseSession for Etcd {
             let Some(own) = self.get(&self.holder_key(contender)).await? else { return Ok(false) };
             txn = txn.if_unchanged(&own);
         }
-        txn = txn.list(&single_key(&key));
+        txn = txn.read(&single_key(&key));
         let txn = if ttl.is_zero() {
             txn.delete(&key)
         } else {
