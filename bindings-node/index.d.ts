@@ -155,6 +155,8 @@ export interface ServerState {
   role?: 'primary' | 'replica' | 'loading'
   /** Milliseconds left in the restart guard, during which a restarted server's vote is restricted. */
   guarded?: number
+  /** What the client has noticed about the server that can give a lock two holders, such as a missing permission for `INFO`. */
+  warnings?: string[]
 }
 
 /**

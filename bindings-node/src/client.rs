@@ -35,10 +35,12 @@ pub struct ServerState {
     pub role: Option<String>,
     /// The milliseconds left in the server's restart guard.
     pub guarded: Option<f64>,
+    /// What can give a lock two holders on this server.
+    pub warnings: Option<Vec<String>>,
 }
 
-impl From<quorlock::ServerStatus> for ServerState {
-    fn from(status: quorlock::ServerStatus) -> ServerState {
+impl From<(quorlock::ServerStatus, Vec<&str>)> for ServerState {
+    fn from((status, warnings): (quorlock::ServerStatus, Vec<&str>)) -> ServerState {
         ServerState {
             address: status.address,
             up: status.answer.is_ok(),
@@ -46,6 +48,7 @@ impl From<quorlock::ServerStatus> for ServerState {
             cause: status.answer.err().map(|cause| bridge::camel_case_options(&cause)),
             role: status.role.map(str::to_owned),
             guarded: status.guarded.map(|time| time.as_secs_f64() * 1000.0),
+            warnings: (!warnings.is_empty()).then(|| warnings.into_iter().map(str::to_owned).collect()),
         }
     }
 }
@@ -147,9 +150,11 @@ impl Client {
     #[napi(catch_unwind)]
     pub fn ping(&self, call: f64, timeout: Option<f64>) {
         let (client, timeout) = ((*self.client).clone(), millis("timeout", timeout));
-        self.port.run(call, async move { client.ping(timeout?.unwrap_or(bridge::PING_TIMEOUT)).await }, |servers| {
-            servers.into_iter().map(ServerState::from).collect::<Vec<_>>()
-        });
+        self.port.run(
+            call,
+            async move { bridge::ping(&client, timeout?.unwrap_or(bridge::PING_TIMEOUT)).await },
+            |servers| servers.into_iter().map(ServerState::from).collect::<Vec<_>>(),
+        );
     }
 
     /// Starts breaking a lock.

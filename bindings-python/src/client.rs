@@ -159,14 +159,14 @@ impl Client {
     fn ping(&self, timeout: Bound<'_, PyAny>) -> PyResult<Call> {
         let timeout = convert::finite_timeout(&timeout)?.unwrap_or(quorlock::bridge::PING_TIMEOUT);
         let client = self.0.clone();
-        Ok(Call::new(async move { client.ping(timeout).await }, |py, servers| {
-            let rows = servers.into_iter().map(|server| {
+        Ok(Call::new(async move { quorlock::bridge::ping(&client, timeout).await }, |py, servers| {
+            let rows = servers.into_iter().map(|(server, warnings)| {
                 let guarded = server.guarded.map(|time| time.as_secs_f64());
                 let (latency, error) = match server.answer {
                     Ok(latency) => (Some(latency.as_secs_f64()), None),
                     Err(cause) => (None, Some(cause)),
                 };
-                (server.address, latency, error, server.role, guarded)
+                (server.address, latency, error, server.role, guarded, warnings)
             });
             rows.collect::<Vec<_>>().into_py_any(py)
         }))

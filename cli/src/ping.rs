@@ -6,7 +6,7 @@ use crate::escape;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::settings::{SERVER_TIMEOUT, Settings};
 use crate::show::{self, ProbedServer};
-use quorlock::bridge::{block_on, can_grant, probe};
+use quorlock::bridge::{self, block_on, can_grant, probe};
 use quorlock::{Client, ErrorKind, ServerStatus, Wait};
 use std::time::{Duration, Instant};
 
@@ -48,13 +48,19 @@ pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
 
 /// Pings the servers, and returns why the check fails, if it does.
 fn check(client: &Client, arguments: &PingArguments) -> quorlock::Result<(Vec<ProbedServer>, Option<String>)> {
-    let mut pinged = block_on(client.ping(SERVER_TIMEOUT))?;
+    let ping = || block_on(bridge::ping(client, SERVER_TIMEOUT)).map(|servers| servers.into_iter().unzip());
+    let (mut pinged, mut warnings): (Vec<_>, Vec<_>) = ping()?;
     let grant_errors = block_on(probe(client, &pinged, arguments.prefix.as_deref()))?;
     if arguments.unguarded && pinged.iter().all(|server| server.answer.is_ok()) {
         // A server that answered later may have shown that an earlier one was replaced.
-        pinged = block_on(client.ping(SERVER_TIMEOUT))?;
+        (pinged, warnings) = ping()?;
     }
-    let servers: Vec<_> = pinged.into_iter().zip(grant_errors).collect();
+    let servers: Vec<_> = pinged
+        .into_iter()
+        .zip(grant_errors)
+        .zip(warnings)
+        .map(|((server, error), warnings)| (server, error, warnings))
+        .collect();
     let obstacle = if arguments.unguarded {
         servers.iter().find_map(obstacle_to_restart)
     } else {
@@ -64,14 +70,14 @@ fn check(client: &Client, arguments: &PingArguments) -> quorlock::Result<(Vec<Pr
 }
 
 fn obstacle_to_grant(client: &Client, servers: &[ProbedServer]) -> Option<String> {
-    let outcome = |(server, error): &ProbedServer| match error {
+    let outcome = |(server, error, _): &ProbedServer| match error {
         Some(error) => ServerStatus { answer: Err(error.to_string()), ..server.clone() },
         None => server.clone(),
     };
     if can_grant(client, &servers.iter().map(outcome).collect::<Vec<_>>()) {
         return None;
     }
-    let reason: &str = match servers.iter().find_map(|(server, error)| Some((&server.address, error.as_ref()?))) {
+    let reason: &str = match servers.iter().find_map(|(server, error, _)| Some((&server.address, error.as_ref()?))) {
         Some((address, error)) if error.kind() == ErrorKind::Refused => {
             &format!("{address}: {error}. If this user may lock only some names, pass --prefix")
         }
@@ -81,7 +87,7 @@ fn obstacle_to_grant(client: &Client, servers: &[ProbedServer]) -> Option<String
     Some(format!("no lock can be granted: {reason}"))
 }
 
-fn obstacle_to_restart((server, grant_error): &ProbedServer) -> Option<String> {
+fn obstacle_to_restart((server, grant_error, _): &ProbedServer) -> Option<String> {
     let state: &str = match (server, grant_error) {
         (ServerStatus { answer: Err(cause), .. }, _) => &format!("is unusable: {cause}"),
         (ServerStatus { role: Some("replica"), .. }, _) => "is a replica",

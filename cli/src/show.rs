@@ -99,10 +99,10 @@ fn lock_value(name: &str, status: &Status) -> Value {
     })
 }
 
-/// A server's answer to a ping, and why it did not grant the test lock.
-pub(crate) type ProbedServer = (ServerStatus, Option<Error>);
+/// A server's answer to a ping, why it did not grant the test lock, and the client's warnings about it.
+pub(crate) type ProbedServer = (ServerStatus, Option<Error>, Vec<&'static str>);
 
-pub(crate) fn server((status, grant_error): &ProbedServer) -> String {
+pub(crate) fn server((status, grant_error, warnings): &ProbedServer) -> String {
     let mut parts = vec![match &status.answer {
         Ok(round_trip) => format!("{}, {:.2} ms", paint(GREEN, "up"), round_trip.as_secs_f64() * 1000.0),
         Err(cause) => format!("{}, {}", paint(RED, "down"), escape::text(cause)),
@@ -112,10 +112,11 @@ pub(crate) fn server((status, grant_error): &ProbedServer) -> String {
     parts.extend(
         grant_error.iter().map(|it| format!("{}: {}", paint(RED, "cannot grant locks"), escape::text(it.message()))),
     );
+    parts.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
     format!("{}: {}", escape::text(&status.address), parts.join(", "))
 }
 
-pub(crate) fn server_json((status, grant_error): &ProbedServer) -> Value {
+pub(crate) fn server_json((status, grant_error, warnings): &ProbedServer) -> Value {
     json!({
         "address": status.address,
         "round_trip_ms": status.answer.as_ref().ok().map(|time| time.as_micros() as f64 / 1000.0),
@@ -123,5 +124,6 @@ pub(crate) fn server_json((status, grant_error): &ProbedServer) -> Value {
         "grant_error": grant_error.as_ref().map(Error::message),
         "role": status.role,
         "guarded_ms": status.guarded.map(|time| time.as_millis() as u64),
+        "warnings": warnings,
     })
 }

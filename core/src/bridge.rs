@@ -212,6 +212,14 @@ pub async fn probe(client: &Client, pinged: &[ServerStatus], prefix: Option<&str
     probe::probe(&client.handle, prefix, pinged.iter().map(is_usable).collect()).await
 }
 
+/// Like [`Client::ping`], with what the client has noticed about each server that can give a lock two holders.
+pub async fn ping(client: &Client, timeout: Duration) -> Result<Vec<(ServerStatus, Vec<&'static str>)>> {
+    let servers = client.ping(timeout).await?;
+    let warnings =
+        client.handle.state()?.backends.iter().map(|backend| backend.connection().traffic().risks.messages());
+    Ok(servers.into_iter().zip(warnings).collect())
+}
+
 /// Returns whether the servers that `client` has just pinged can grant a new lease: a majority is usable, and the restart guard counts it.
 pub fn can_grant(client: &Client, pinged: &[ServerStatus]) -> bool {
     let Some(state) = client.handle.existing_state() else { return false };

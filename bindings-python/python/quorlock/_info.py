@@ -1,5 +1,6 @@
 """What is told of servers, locks and clients."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import NamedTuple, Self, TypeAlias
@@ -27,6 +28,8 @@ class ServerStatus(_Answer):
     """`primary`, `replica` (which cannot grant locks) or `loading`. None if the server does not report it."""
     guarded: float | None
     """Seconds left in the restart guard, during which a restarted server's vote is restricted."""
+    warnings: tuple[str, ...]
+    """What the client has noticed about the server that can give a lock two holders, such as a missing permission for `INFO`."""
 
     def __new__(
         cls,
@@ -35,13 +38,14 @@ class ServerStatus(_Answer):
         error: str | None,
         role: str | None = None,
         guarded: float | None = None,
+        warnings: Iterable[str] = (),
     ) -> Self:
         status = super().__new__(cls, address, latency, error)
-        status.role, status.guarded = role, guarded
+        status.role, status.guarded, status.warnings = role, guarded, tuple(warnings)
         return status
 
     def __repr__(self) -> str:
-        return f"{super().__repr__()[:-1]}, role={self.role!r}, guarded={self.guarded!r})"
+        return f"{super().__repr__()[:-1]}, role={self.role!r}, guarded={self.guarded!r}, warnings={self.warnings!r})"
 
 
 class Holder(NamedTuple):

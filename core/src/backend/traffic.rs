@@ -1,8 +1,9 @@
 //! The requests that a client sends to one URL: their counts, and those that continue in the background.
 
-use crate::net::endpoint::Endpoint;
+use crate::net::{endpoint::Endpoint, risks::Risks};
 use crate::runtime::{Process, wait_group::WaitGroup};
 use crate::stats::{Counter, ServerStats};
+use std::sync::Arc;
 
 /// The maximum number of background requests for a server that is down. Further releases are dropped, and those locks expire by TTL.
 const MAX_BACKGROUND_REQUESTS: usize = 10_000;
@@ -10,6 +11,7 @@ const MAX_BACKGROUND_REQUESTS: usize = 10_000;
 pub(crate) struct Traffic {
     /// The address for messages, without credentials.
     pub address: String,
+    pub risks: Arc<Risks>,
     pub background: WaitGroup,
     pub(super) calls: Counter,
     pub(super) failures: Counter,
@@ -21,6 +23,7 @@ impl Traffic {
         let (background, calls, failures) = Default::default();
         Traffic {
             address: endpoint.address.location.to_string(),
+            risks: endpoint.risks.clone(),
             background,
             calls,
             failures,

@@ -77,6 +77,7 @@ impl ClientConfig {
         let endpoints = (0..self.addresses.len()).map(|i| Endpoint {
             address: self.addresses[i].clone(),
             process,
+            risks: Arc::default(),
             credentials: credentials.clone().filter(|_| !matches!(self.addresses[i].location, Location::Memory(_))),
             #[cfg(feature = "_tls")]
             tls: self.tls[i].clone().map(|config| TlsReloader::new(config, process)),

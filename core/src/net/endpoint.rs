@@ -2,7 +2,7 @@
 
 use crate::error::backend::BackendError;
 use crate::net::credentials::{CredentialCache, Login};
-use crate::net::url::Address;
+use crate::net::{risks::Risks, url::Address};
 use crate::options::Credentials;
 use crate::runtime::Process;
 use std::sync::Arc;
@@ -13,6 +13,8 @@ pub(crate) struct Endpoint {
     pub process: &'static Process,
     /// The provider's credentials, which replace the address's password.
     pub credentials: Option<Arc<CredentialCache>>,
+    /// Shared with the nodes and sentinels that the URL leads to.
+    pub risks: Arc<Risks>,
     #[cfg(feature = "_tls")]
     pub tls: Option<Arc<crate::net::tls::TlsReloader>>,
 }

@@ -4,6 +4,7 @@ pub(crate) mod adaptive_timeout;
 pub(crate) mod credentials;
 pub(crate) mod dns;
 pub(crate) mod endpoint;
+pub(crate) mod risks;
 pub(crate) mod tcp;
 #[cfg(feature = "_tls")]
 pub(crate) mod tls;

@@ -12,6 +12,8 @@ use quorlock_tests::{
 };
 use std::time::{Duration, Instant};
 
+const WITHOUT_INFO: &str = "cannot detect restarts of the server";
+
 /// Creates the user `app` with these ACL rules.
 fn add_app_user(server: &Server, rules: &[&str]) {
     server.cmd(&[&["ACL", "SETUSER", "app", "reset", "on", ">pw"], rules].concat());
@@ -47,7 +49,12 @@ fn locks_work(server: &Server, url: &str, missing: &str) {
         assert!(tx.commit().await.unwrap(), "without {missing}");
     });
     let warnings = warnings(url);
-    assert!(warnings.iter().all(|warning| polls && warning.contains("RESP3")), "without {missing}: {warnings:?}");
+    let is_expected = |warning: &String| match missing {
+        "hello" => warning.contains("RESP3"),
+        "info" => warning.starts_with(WITHOUT_INFO),
+        _ => false,
+    };
+    assert!(warnings.iter().all(is_expected), "without {missing}: {warnings:?}");
 }
 
 #[test]
@@ -73,7 +80,9 @@ fn permission_for_the_channels_of_the_prefix_is_enough() {
         // EVAL.
         assert!(monitor.count() <= 4, "{:?}", monitor.commands());
         assert!(lease.release().unwrap());
-        assert_eq!(warnings(&server.url()), [""; 0]);
+        // Neither user may run INFO, and each client says so once.
+        let logged = warnings(&server.url());
+        assert!(logged.len() == 2 && logged.iter().all(|warning| warning.starts_with(WITHOUT_INFO)), "{logged:?}");
         assert_eq!(leftover_keys(&server), [""; 0]);
     }
 }

@@ -47,7 +47,7 @@ impl DatabaseSession for Etcd {
                 join3(etcd.get(&etcd.epoch_key()), etcd.grpc.status(), etcd.grant_ahead()).await;
             // A proxy or a missing permission may hide the status.
             if let Ok(StatusResponse { header, version }) = status {
-                version::check(&version, &database.endpoint.address.location.to_string(), &shared.warned_of_version)?;
+                version::check(&version, &database.endpoint.address.location.to_string(), &database.endpoint.risks)?;
                 lease = lease.map(|lease| lease.requested_in(header.map_or(0, |header| header.raft_term)));
             }
             // This comes last, because the previous connection may be in use until the login has ended.

@@ -15,7 +15,7 @@ use super::waiter_leases::WaiterLeases;
 use crate::backend::database::{Contender, Database, DbResult};
 use crate::backend::mode::Mode;
 use crate::runtime::sync::Locked;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,7 +30,6 @@ pub(super) struct Shared {
     /// A release must revoke the lease of a write that got no reply on an earlier connection.
     pub leases: Arc<Mutex<Leases>>,
     pub waiter_leases: Arc<WaiterLeases>,
-    pub warned_of_version: AtomicBool,
 }
 
 pub(crate) struct Etcd {

@@ -2,13 +2,15 @@
 
 use crate::backend::database::DbResult;
 use crate::error::backend::BackendError;
+use crate::net::risks::Risks;
 use crate::runtime::events;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 type Version = [u32; 3];
 
 /// Earlier versions have no nested transactions, and compare only the first key of a range.
 const OLDEST: Version = [3, 3, 0];
+
+const REVOKES_LEASES: &str = "this etcd version can revoke a renewed lease after its leader stalls, which admits a second holder: upgrade to 3.4.31, 3.5.13 or later";
 
 /// Parses `MAJOR.MINOR.PATCH`, with any suffix such as `-rc.1`.
 fn parse(version: &str) -> Option<Version> {
@@ -21,19 +23,15 @@ fn revokes_renewed_leases(version: Version) -> bool {
     version < [3, 4, 31] || ([3, 5, 0]..[3, 5, 13]).contains(&version)
 }
 
-/// Checks the version that a member of `server` has reported. `warned` limits the warning to one for each client.
-pub(super) fn check(reported: &str, server: &str, warned: &AtomicBool) -> DbResult<()> {
+/// Checks the version that a member of `server` has reported.
+pub(super) fn check(reported: &str, server: &str, risks: &Risks) -> DbResult<()> {
     let Some(version) = parse(reported) else { return Ok(()) };
     if version < OLDEST {
         let cause = format!("etcd {reported} is too old for quorlock: upgrade to 3.4.31, 3.5.13 or later");
         return Err(BackendError::refused(cause));
     }
-    if revokes_renewed_leases(version) && !warned.swap(true, Ordering::Relaxed) {
-        events::warn!(
-            %server,
-            version = %reported,
-            "this etcd version can revoke a renewed lease after its leader stalls, which admits a second holder: upgrade to 3.4.31, 3.5.13 or later"
-        );
+    if revokes_renewed_leases(version) && risks.add(server, REVOKES_LEASES) {
+        events::warn!(%server, version = %reported, "{REVOKES_LEASES}");
     }
     Ok(())
 }

@@ -40,7 +40,8 @@ fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
                 backend.upgrade().inspect(Redis::repeat_releases);
             });
             let link: Arc<dyn Link> = if in_quorum {
-                let guard = RestartGuard::new(&setup.settings, index, members.clone(), on_change);
+                let guard =
+                    RestartGuard::new(&setup.settings, index, members.clone(), connector.risks.clone(), on_change);
                 Arc::new(Server::new(connector, setup, guard))
             } else {
                 Arc::new(Cluster::new(connector, setup.clone(), on_change))

@@ -76,7 +76,8 @@ impl Inner {
     /// Creates a node. `is_successor` means that it has just replaced another, possibly without the latest locks.
     pub(super) fn new_node(&self, location: Location, is_successor: bool) -> Arc<Node> {
         let (settings, on_change) = (&self.setup.settings, self.on_change.clone());
-        let guard = RestartGuard::new(settings, 0, Arc::new(Members::new(settings, 1)), on_change);
+        let guard =
+            RestartGuard::new(settings, 0, Arc::new(Members::new(settings, 1)), self.url.risks.clone(), on_change);
         let guard = if is_successor { guard.after_failover() } else { guard };
         let mut connector = self.url.with_location(location.clone());
         let node = Arc::new_cyclic(|node: &Weak<Node>| {

@@ -117,6 +117,7 @@ mod tests {
             address: Address::parse("redis://server").unwrap(),
             process: crate::runtime::process().unwrap(),
             credentials: None,
+            risks: Arc::default(),
             #[cfg(feature = "_tls")]
             tls: None,
         };

@@ -8,7 +8,7 @@ use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
-use crate::net::{tcp, url::Address};
+use crate::net::{risks::Risks, tcp, url::Address};
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::events;
@@ -23,6 +23,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const IN_GRACE_PERIOD: &str = "grace period after a restart or failover: previous holders restore their locks first";
+const LACKS_INFO: &str = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
+const EVICTS: &str = "the server may evict locks when it runs out of memory: set maxmemory-policy to noeviction";
 const CANNOT_RECORD_PROMOTION: &str =
     "cannot record when the server was promoted: the restart guard starts again on each connection";
 /// The timeout for recording a promotion, and the delay after a failed roster update.
@@ -43,8 +45,7 @@ pub(crate) struct RestartGuard {
     is_cluster: AtomicBool,
     on_change: Arc<dyn Fn() + Send + Sync>,
     holders_notified: AtomicBool,
-    warned_eviction: AtomicBool,
-    warned_degraded: AtomicBool,
+    risks: Arc<Risks>,
 }
 
 enum Grace {
@@ -69,6 +70,7 @@ impl RestartGuard {
         settings: &ClientSettings,
         index: usize,
         members: Arc<Members>,
+        risks: Arc<Risks>,
         on_change: Arc<dyn Fn() + Send + Sync>,
     ) -> RestartGuard {
         RestartGuard {
@@ -82,8 +84,7 @@ impl RestartGuard {
             is_cluster: AtomicBool::new(false),
             on_change,
             holders_notified: AtomicBool::new(true),
-            warned_eviction: AtomicBool::new(false),
-            warned_degraded: AtomicBool::new(false),
+            risks,
         }
     }
 
@@ -237,14 +238,13 @@ impl RestartGuard {
 
     /// Rejects a server that this client cannot use, and warns if it may evict locks.
     fn validate(&self, info: &Info, server: &str) -> Result<(), BackendError> {
-        if let Some(policy) = &info.eviction_policy
-            && !self.warned_eviction.swap(true, Ordering::Relaxed)
-        {
-            events::warn!(
-                server,
-                maxmemory_policy = policy,
-                "the server may evict locks when it runs out of memory: set maxmemory-policy to noeviction"
-            );
+        self.risks.remove(server, LACKS_INFO);
+        match &info.eviction_policy {
+            Some(policy) if self.risks.add(server, EVICTS) => {
+                events::warn!(server, maxmemory_policy = policy, "{EVICTS}")
+            }
+            Some(_) => {}
+            None => self.risks.remove(server, EVICTS),
         }
         if info.is_cluster && self.members.is_quorum() {
             return Err(BackendError::refused(CLUSTER_NODES_AS_QUORUM));
@@ -258,15 +258,14 @@ impl RestartGuard {
         if self.members.strict {
             return Err(BackendError::refused(format!("restart_guard needs INFO (ACL permission +info), but {cause}")));
         }
-        let message = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
-        self.warn_degraded(&BackendError::refused(cause), message, server);
+        self.risks.warn(server, LACKS_INFO, cause);
         Ok(Identification { run: None, reservation: None, identity: None, write_error: None })
     }
 
-    /// Warns, once per client and server, about a permanent error that weakens the guard.
+    /// Warns about a permanent error that weakens the guard.
     fn warn_degraded(&self, error: &BackendError, message: &'static str, server: &str) {
-        if error.permanent && self.members.guarded && !self.warned_degraded.swap(true, Ordering::Relaxed) {
-            events::warn!(server, cause = %error.cause, "{message}");
+        if error.permanent {
+            self.risks.warn(server, message, &error.cause);
         }
     }
 
@@ -300,7 +299,7 @@ impl RestartGuard {
         // Read the roster often enough to notice a replacement well before other clients trust the new server.
         let interval = self.members.young_period / 4;
         let (mut changes, mut due) = (self.members.changes.subscribe(), Instant::now() + interval);
-        while self.members.uses_rosters() {
+        while self.members.uses_rosters() && self.members.was_identified(self.index) {
             changes.mark_unchanged();
             if self.members.take_superseded(self.index) {
                 reconnect();

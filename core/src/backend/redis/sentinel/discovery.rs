@@ -7,7 +7,7 @@ use crate::backend::redis::connection::primary::{Destination, ServerId};
 use crate::backend::redis::connection::{Connected, Connector, Hosts};
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
-use crate::runtime::sync::Locked;
+use crate::runtime::{events, sync::Locked};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -21,6 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
 const OTHER_SENTINELS_TIMEOUT: Duration = Duration::from_millis(500);
+
+const LACKS_DETAILS: &str = "cannot detect a recent failover: a client that starts during one may acquire a lock that is held; allow SENTINEL MASTER";
 
 /// The known sentinels of one URL.
 #[derive(Default)]
@@ -39,7 +41,9 @@ impl Sentinels {
         let mut watch = Watch::new(name, self.0.clone());
         let is_first = self.0.locked().chosen().is_none();
         let location = watch.primary().await?;
-        self.0.locked().warn_without_details(name);
+        if self.0.locked().lacks_details() && url.risks.add(name, LACKS_DETAILS) {
+            events::warn!(primary = name, "{LACKS_DETAILS}");
+        }
         if is_first {
             let _ = timeout(OTHER_SENTINELS_TIMEOUT, watch.confirm_grace_period()).await;
         }

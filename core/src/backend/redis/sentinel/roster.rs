@@ -6,7 +6,6 @@ use crate::backend::redis::connection::Connector;
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::net::{dns, tcp};
-use crate::runtime::events;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,6 @@ pub(super) struct Roster {
     grace_ends: Option<Instant>,
     /// The IDs of the sentinels that reported it then, and of their peers.
     deployment: BTreeSet<String>,
-    warned: bool,
 }
 
 struct Member {
@@ -119,16 +117,9 @@ impl Roster {
         self.members.iter().any(|member| member.answer.is_none())
     }
 
-    /// Warns once if the sentinels do not report their failovers.
-    pub(super) fn warn_without_details(&mut self, name: &str) {
-        if self.chosen.as_ref().is_some_and(|primary| primary.epoch.is_none())
-            && !std::mem::replace(&mut self.warned, true)
-        {
-            events::warn!(
-                primary = name,
-                "cannot detect a recent failover: a client that starts during one may acquire a lock that is held; allow SENTINEL MASTER"
-            );
-        }
+    /// Whether the sentinels do not report their failovers.
+    pub(super) fn lacks_details(&self) -> bool {
+        self.chosen.as_ref().is_some_and(|primary| primary.epoch.is_none())
     }
 
     /// Returns the IDs of the sentinels behind the last decision.
