@@ -74,6 +74,13 @@ async fn confirm_cluster(mut info: Info, connection: &MultiplexedConnection) -> 
     info
 }
 
+/// Counts the replicas that follow a primary. They report once a second.
+pub(super) async fn count_replicas(connection: &MultiplexedConnection) -> Result<usize, BackendError> {
+    let reply = into_string(send_command(connection.clone(), redis::cmd("INFO").arg("replication")).await?);
+    let is_recent = |line: &&str| line.split(',').any(|field| matches!(field, "lag=0" | "lag=1" | "lag=2"));
+    Ok(reply.lines().filter(|line| line.contains("state=online")).filter(is_recent).count())
+}
+
 /// Whether this reply to `INFO replication` comes from a primary.
 pub(super) fn is_primary(reply: Value) -> bool {
     parse(&into_string(reply)).role == "master"

@@ -78,7 +78,9 @@ impl Inner {
         let (settings, on_change) = (&self.setup.settings, self.on_change.clone());
         let guard =
             RestartGuard::new(settings, 0, Arc::new(Members::new(settings, 1)), self.url.risks.clone(), on_change);
-        let guard = if is_successor { guard.after_failover() } else { guard };
+        if is_successor {
+            guard.on_failover();
+        }
         let mut connector = self.url.with_location(location.clone());
         let node = Arc::new_cyclic(|node: &Weak<Node>| {
             let (cluster, node, on_message) = (self.this.clone(), node.clone(), connector.on_message.clone());

@@ -6,13 +6,13 @@ use super::primary::Destination;
 use crate::backend::redis::sentinel::Sentinels;
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
-use std::time::Duration;
 
 /// Finds the server behind a URL and connects to it. It remembers the URL's hosts and sentinels between dials.
 pub(crate) struct Route {
     connector: Connector,
     hosts: Hosts,
-    sentinels: Sentinels,
+    /// They stay empty unless the URL has sentinels.
+    pub sentinels: Sentinels,
 }
 
 impl std::ops::Deref for Route {
@@ -55,19 +55,6 @@ impl Route {
     pub(crate) async fn sentinel_destination(&self) -> Result<Destination, BackendError> {
         let Location::Sentinel { name, sentinels } = &self.address.location else { return Ok(Destination::Current) };
         self.sentinels.destination(&self.connector, name, self.hosts.connectors(&self.connector, sentinels)).await
-    }
-
-    /// Returns the rest of the grace period, if the URL's sentinels have only just announced their primary.
-    pub(crate) fn grace_period_left(&self) -> Duration {
-        match self.address.location {
-            Location::Sentinel { .. } => self.sentinels.grace_period_left(),
-            _ => Duration::ZERO,
-        }
-    }
-
-    /// Forgets the learned sentinels and the primary that they chose.
-    pub(crate) fn reset_sentinels(&self) {
-        self.sentinels.reset();
     }
 
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.

@@ -89,9 +89,8 @@ impl RestartGuard {
     }
 
     /// Marks the server as one that has just replaced another, and may lack the most recent locks.
-    pub(crate) fn after_failover(self) -> RestartGuard {
+    pub(crate) fn on_failover(&self) {
         self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
-        self
     }
 
     fn record_restart(&self, reason: BackendError) {
@@ -186,9 +185,14 @@ impl RestartGuard {
         let reservation = Some(self.members.reserve(self.index, &info.run_id)?);
         let uptime = Age::now(info.uptime);
         let (mut primary_age, mut write_error) = (uptime, None);
-        if self.members.guarded && info.was_promoted() {
+        if (self.members.guarded || route.sentinels.lack_failover_time()) && info.was_promoted() {
             primary_age = match timeout(BOOKKEEPING_TIME, self.since_promotion(&info, connection, route)).await {
-                Ok(Ok(age)) => Age::now(age),
+                Ok(Ok(age)) => {
+                    if route.sentinels.lack_failover_time() {
+                        route.sentinels.record_promotion(age);
+                    }
+                    Age::now(age)
+                }
                 Ok(Err(error)) => {
                     self.warn_degraded(&error, CANNOT_RECORD_PROMOTION, server);
                     write_error = Some(error).filter(BackendError::is_temporary);
@@ -273,7 +277,7 @@ impl RestartGuard {
     pub(crate) fn on_connected(&self, identification: Identification, server: &str) {
         if self.members.on_connected(self.index, identification.identity) {
             events::info!(server, "the server restarted or was replaced");
-            self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
+            self.on_failover();
         }
         if let Some(error) = identification.write_error {
             self.record_restart(error);
@@ -357,7 +361,7 @@ impl RestartGuard {
                 left.as_secs_f64().ceil()
             )));
         }
-        if !route.grace_period_left().is_zero() {
+        if !route.sentinels.grace_period_left().is_zero() {
             return Err(BackendError::not_sent(IN_GRACE_PERIOD));
         }
         if self.restarted_at().0 == 0 {

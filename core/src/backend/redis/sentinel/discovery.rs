@@ -14,7 +14,7 @@ use futures_util::stream::FuturesUnordered;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
@@ -22,11 +22,11 @@ const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
 const OTHER_SENTINELS_TIMEOUT: Duration = Duration::from_millis(500);
 
-const LACKS_DETAILS: &str = "cannot detect a recent failover: a client that starts during one may acquire a lock that is held; allow SENTINEL MASTER";
+const LACKS_DETAILS: &str = "cannot detect a recent failover: a client that starts during one relies on the primary's own record; allow SENTINEL MASTER";
 
 /// The known sentinels of one URL.
 #[derive(Default)]
-pub(crate) struct Sentinels(Arc<Mutex<Roster>>);
+pub(crate) struct Sentinels(pub(super) Arc<Mutex<Roster>>);
 
 impl Sentinels {
     /// Connects to the primary called `name`. The connection closes when the sentinels report another one.
@@ -49,6 +49,8 @@ impl Sentinels {
         }
         let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
             let connector = Arc::new(url.with_location(location.clone()));
+            let mut roster = self.0.locked();
+            (roster.has_failed_over, roster.replicas) = (hosts.current().is_some(), 0);
             hosts.set_current(connector.clone());
             connector
         });
@@ -106,6 +108,21 @@ impl Sentinels {
     /// See [`Roster::grace_period_left`].
     pub(crate) fn grace_period_left(&self) -> Duration {
         self.0.locked().grace_period_left()
+    }
+
+    /// Returns true once after a dial has gone to another primary than the one before.
+    pub(crate) fn take_failover(&self) -> bool {
+        std::mem::take(&mut self.0.locked().has_failed_over)
+    }
+
+    /// Whether they do not report when they announced the primary.
+    pub(crate) fn lack_failover_time(&self) -> bool {
+        self.0.locked().lacks_details()
+    }
+
+    /// Takes the time since the first client has used the primary in place of that. It is never too long.
+    pub(crate) fn record_promotion(&self, age: Duration) {
+        self.0.locked().assume_announced(age);
     }
 
     /// Starts again from the sentinels in the URL. A dial that is in progress does so too.
@@ -174,8 +191,12 @@ impl Watch {
         }
         let (session, answer) = self.queries.next().await?;
         let mut roster = self.roster.locked();
+        let has_answered = answer.is_ok();
         roster.record(&session.connector, answer);
         let decision = roster.decide();
+        if has_answered && decision.is_some() {
+            roster.confirmed_at = Some(Instant::now());
+        }
         if roster.connectors().any(|connector| Arc::ptr_eq(connector, &session.connector)) {
             let delay = if roster.is_dormant(&session.connector) { DORMANT_POLL_INTERVAL } else { POLL_INTERVAL };
             self.schedule(session, Some(delay));

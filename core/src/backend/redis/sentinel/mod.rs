@@ -7,11 +7,13 @@
 //! Open connections and learned addresses stay with one deployment, so an [`address_check`](crate::backend::supervisor::address_check) notices when the URL moves
 //! to another.
 
+mod blindness;
 mod discovery;
 mod roster;
 mod session;
 mod tally;
 
+pub(super) use blindness::check_replicas;
 pub(super) use discovery::Sentinels;
 pub(super) use roster::RESTORE_TIME;
 pub(super) use session::{detect_sentinel, not_a_data_server};

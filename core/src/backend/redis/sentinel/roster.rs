@@ -19,6 +19,8 @@ const MOVE_TIME: Duration = Duration::from_secs(2);
 pub(crate) const RESTORE_TIME: Duration = Duration::from_secs(2);
 /// For this long after the announcement, no free lock is acquired on the new primary.
 const GRACE_PERIOD: Duration = MOVE_TIME.saturating_add(RESTORE_TIME);
+/// The sentinels are polled once a second, so the client is blind if they have not confirmed a primary for this long.
+const BLIND_AFTER: Duration = Duration::from_millis(1500);
 /// No more sentinels are learned once this many are known.
 const MAX_SENTINELS: usize = 32;
 
@@ -32,6 +34,11 @@ pub(super) struct Roster {
     grace_ends: Option<Instant>,
     /// The IDs of the sentinels that reported it then, and of their peers.
     deployment: BTreeSet<String>,
+    /// When an answer last confirmed it.
+    pub confirmed_at: Option<Instant>,
+    /// How many replicas it had while the sentinels answered.
+    pub replicas: usize,
+    pub has_failed_over: bool,
 }
 
 struct Member {
@@ -110,6 +117,16 @@ impl Roster {
     /// How much longer other clients may use the old primary, or be restoring their locks on the chosen one.
     pub(super) fn grace_period_left(&self) -> Duration {
         self.grace_ends.map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
+    }
+
+    /// Makes the grace period last as long as that of a primary which was announced this long ago.
+    pub(super) fn assume_announced(&mut self, age: Duration) {
+        self.grace_ends = self.grace_ends.max(Some(Instant::now() + GRACE_PERIOD.saturating_sub(age)));
+    }
+
+    /// Whether the client would not learn of a failover now.
+    pub(super) fn is_blind(&self) -> bool {
+        self.confirmed_at.is_none_or(|at| at.elapsed() > BLIND_AFTER)
     }
 
     /// Whether a sentinel has neither answered nor timed out yet.
@@ -234,12 +251,18 @@ impl Roster {
         {
             return Some(BackendError::refused(format!("the sentinels know no primary called {name:?}")));
         }
-        let each = self.members.iter().zip(&answers).map(|(member, answer)| match answer {
-            Ok(Some(primary)) => format!("{} reports {}", member.location(), primary.location),
-            Ok(None) => format!("{} does not know {name:?}", member.location()),
-            Err(error) => format!("{}: {}", member.location(), error.cause),
-        });
-        let cause = format!("the sentinels report no primary: {}", each.collect::<Vec<_>>().join("; "));
+        let cause = format!("the sentinels report no primary: {}", self.describe_answers(name));
         Some(BackendError { permanent: answers.iter().all(is_refusal), ..BackendError::not_sent(cause) })
+    }
+
+    pub(super) fn describe_answers(&self, name: &str) -> String {
+        let describe = |member: &Member| {
+            Some(match member.answer.as_ref()? {
+                Ok(Some(primary)) => format!("{} reports {}", member.location(), primary.location),
+                Ok(None) => format!("{} does not know {name:?}", member.location()),
+                Err(error) => format!("{}: {}", member.location(), error.cause),
+            })
+        };
+        self.members.iter().filter_map(describe).collect::<Vec<_>>().join("; ")
     }
 }

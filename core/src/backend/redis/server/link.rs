@@ -165,7 +165,7 @@ impl Connection for Server {
     }
 
     fn old_primary_in_use_for(&self) -> Duration {
-        self.0.route.grace_period_left().saturating_sub(RESTORE_TIME)
+        self.0.route.sentinels.grace_period_left().saturating_sub(RESTORE_TIME)
     }
 
     fn vote(&self, sent: Moment) -> Vote {

@@ -104,7 +104,7 @@ impl Inner {
         let mut retries = 0;
         loop {
             let mut connected = self.route.dial().await?;
-            if !self.guard.must_identify_first() {
+            if !self.guard.must_identify_first() && !self.route.sentinels.lack_failover_time() {
                 return Ok((connected, None));
             }
             let identity = tokio::select! {
@@ -217,8 +217,12 @@ impl Inner {
     /// Runs for as long as the connection is in use, and closes it if the address has moved.
     async fn follow_address(&self, session: &Session) {
         // Sentinels have `follow_sentinels`, and a cluster's link checks its URL itself.
-        if !matches!(self.route.address.location, Location::Tcp { .. } | Location::Unix(_)) {
-            return;
+        match &self.route.address.location {
+            Location::Tcp { .. } | Location::Unix(_) => {}
+            Location::Sentinel { name, .. } => {
+                return self.route.sentinels.count_replicas(&session.connection, &self.route, name).await;
+            }
+            _ => return,
         }
         let check = || async {
             let current = *self.run_id.locked();
@@ -239,7 +243,7 @@ impl Inner {
     async fn follow_sentinels(self: Arc<Inner>) {
         loop {
             self.address_check.until_moved(self.address(), || self.route.sentinel_destination()).await;
-            self.route.reset_sentinels();
+            self.route.sentinels.reset();
             self.pool.clear();
             if let Some(session) = self.supervisor.current() {
                 self.abandon(&session);
@@ -265,6 +269,10 @@ impl Inner {
     ) -> Vec<Task<()>> {
         // The previous connection may have confirmed a subscription after it was found broken.
         self.subscriptions.connection_lost();
+        // Without INFO, only the sentinels reveal that this is another server.
+        if self.route.sentinels.take_failover() && session.run_id.is_none() {
+            self.guard.on_failover();
+        }
         let mut tasks = Vec::new();
         if let Some(standing) = standing {
             self.on_identified(standing);

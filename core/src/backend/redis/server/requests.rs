@@ -87,7 +87,14 @@ impl Inner {
                         if self.timeouts.is_distant() {
                             self.timeouts.record_reply(started.elapsed());
                         }
-                        return Ok(Reply { value, resent: sent, run_id: session.run_id });
+                        let reply = Reply { value, resent: sent, run_id: session.run_id };
+                        if let Some(replicas) = self.route.sentinels.replicas_to_check()
+                            && call.granted_key().is_some()
+                            && reply.is_grant()
+                        {
+                            Box::pin(sentinel::check_replicas(&session.connection, replicas, timeout)).await?;
+                        }
+                        return Ok(reply);
                     }
                     Outcome::NoScript(_) if eval.is_some() => return Err(BackendError::outcome_unknown(NO_SCRIPTING)),
                     Outcome::NoScript(lacks_evalsha) => {
