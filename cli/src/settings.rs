@@ -35,9 +35,24 @@ pub(crate) struct ServerFlags {
     /// Use the bare name as the key, as redis-py, redlock and their drop-ins do [env: QUORLOCK_EXACT_KEYS]
     #[arg(long)]
     exact_keys: bool,
-    /// The max_ttl of your programs, which sets how long a quorum's restart guard lasts [default: 60s] [env: QUORLOCK_MAX_TTL]
+    /// The max_ttl of your programs, which sets how long the restart guard lasts [default: 60s] [env: QUORLOCK_MAX_TTL]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     max_ttl: Option<String>,
+    /// The restart_guard of your programs: whether a restarted server grants no locks for max_ttl [env: QUORLOCK_RESTART_GUARD]
+    #[arg(long, value_name = "true|false")]
+    restart_guard: Option<String>,
+    /// How many replicas must confirm a grant or a renewal [default: 0] [env: QUORLOCK_CONFIRM_REPLICAS]
+    #[arg(long, value_name = "N", allow_hyphen_values = true)]
+    confirm_replicas: Option<String>,
+    /// The fraction of the TTL reserved for clock drift [default: 0.01] [env: QUORLOCK_DRIFT]
+    #[arg(long, value_name = "FRACTION", allow_hyphen_values = true)]
+    drift: Option<String>,
+    /// How long Redis keeps a fencing token beyond the TTL [default: 1h] [env: QUORLOCK_KEEP_FENCE]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    keep_fence: Option<String>,
+    /// Whether to verify the server's certificate [default: true] [env: QUORLOCK_TLS_VERIFY]
+    #[arg(long, value_name = "true|false")]
+    tls_verify: Option<String>,
     /// CA certificates to trust instead of the system's [env: QUORLOCK_CA_FILE]
     #[arg(long, value_name = "PEM")]
     ca_file: Option<String>,
@@ -75,9 +90,22 @@ impl Settings {
         };
         let path = |flag, name, field| single(flag, name, field).map(|value| value.filter(|value| !value.is_empty()));
         let prefix = single("--key-prefix", "QUORLOCK_KEY_PREFIX", |flags| &flags.key_prefix)?;
-        let max_ttl = single("--max-ttl", "QUORLOCK_MAX_TTL", |flags| &flags.max_ttl)?;
+        macro_rules! parsed {
+            ($flag:literal, $name:literal, $field:ident, $parse:expr) => {
+                parse(concat!($flag, " or ", $name), single($flag, $name, |flags| &flags.$field)?, $parse)?
+            };
+        }
         let options = ClientOptions {
-            max_ttl: max_ttl.as_deref().map(parse_max_ttl).transpose()?,
+            max_ttl: parsed!("--max-ttl", "QUORLOCK_MAX_TTL", max_ttl, time::ttl),
+            restart_guard: parsed!("--restart-guard", "QUORLOCK_RESTART_GUARD", restart_guard, parse_boolean),
+            confirm_replicas: parsed!("--confirm-replicas", "QUORLOCK_CONFIRM_REPLICAS", confirm_replicas, |text| {
+                text.parse().map_err(|_| "must be a whole number from 0 to 100")
+            }),
+            drift: parsed!("--drift", "QUORLOCK_DRIFT", drift, |text| text
+                .parse()
+                .map_err(|_| "must be a number, such as 0.01")),
+            keep_fence: parsed!("--keep-fence", "QUORLOCK_KEEP_FENCE", keep_fence, time::ttl),
+            tls_verify: parsed!("--tls-verify", "QUORLOCK_TLS_VERIFY", tls_verify, parse_boolean),
             prefix: prefix.map(check_prefix).transpose()?,
             exact_keys: Some(flags.iter().any(|flags| flags.exact_keys) || boolean("QUORLOCK_EXACT_KEYS")?),
             ca_file: path("--ca-file", "QUORLOCK_CA_FILE", |flags| &flags.ca_file)?,
@@ -129,7 +157,8 @@ impl Settings {
         let mut strict = self.clone();
         let max_ttl = self.options.max_ttl.unwrap_or(quorlock::bridge::DEFAULT_MAX_TTL);
         strict.options.max_ttl = Some((max_ttl + margin).min(quorlock::MAX_DURATION));
-        strict.options.restart_guard = Some(true);
+        // A `keep_fence` could be shorter than that.
+        (strict.options.restart_guard, strict.options.keep_fence) = (Some(true), None);
         strict
     }
 
@@ -166,17 +195,27 @@ fn variable(name: &str) -> Result<Option<String>, Failure> {
     }
 }
 
-fn boolean(name: &str) -> Result<bool, Failure> {
-    let Some(value) = variable(name)? else { return Ok(false) };
-    match value.to_ascii_lowercase().as_str() {
-        "1" | "true" | "t" | "yes" | "y" | "on" => Ok(true),
-        "0" | "false" | "f" | "no" | "n" | "off" => Ok(false),
-        _ => Err(usage(format_args!("{name} = {}: must be true or false (or 1/0, yes/no, on/off)", quoted(&value)))),
-    }
+/// Parses the value of a `setting`, if it has one.
+fn parse<T, E: Display>(
+    setting: &str,
+    value: Option<String>,
+    parse: impl Fn(&str) -> Result<T, E>,
+) -> Result<Option<T>, Failure> {
+    value
+        .map(|text| parse(&text).map_err(|rule| usage(format_args!("{setting} = {}: {rule}", quoted(&text)))))
+        .transpose()
 }
 
-fn parse_max_ttl(text: &str) -> Result<Duration, Failure> {
-    time::ttl(text).map_err(|rule| usage(format_args!("--max-ttl or QUORLOCK_MAX_TTL = {}: {rule}", quoted(text))))
+fn boolean(name: &str) -> Result<bool, Failure> {
+    Ok(parse(name, variable(name)?, parse_boolean)?.unwrap_or(false))
+}
+
+fn parse_boolean(text: &str) -> Result<bool, &'static str> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "true" | "t" | "yes" | "y" | "on" => Ok(true),
+        "0" | "false" | "f" | "no" | "n" | "off" => Ok(false),
+        _ => Err("must be true or false (or 1/0, yes/no, on/off)"),
+    }
 }
 
 fn check_prefix(prefix: String) -> Result<String, Failure> {
