@@ -18,7 +18,7 @@ use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, RedisConnectionInfo, Value};
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
@@ -72,6 +72,8 @@ pub(crate) struct Connector {
     pub(super) certificate_names: CertificateNames,
     pub on_message: OnMessage,
     pub pushes: Arc<Pushes>,
+    /// The sentinel at this address has last answered without a login.
+    pub is_open: AtomicBool,
 }
 
 impl std::ops::Deref for Connector {
@@ -84,8 +86,8 @@ impl std::ops::Deref for Connector {
 
 impl Connector {
     pub(crate) fn new(endpoint: Endpoint, on_message: OnMessage) -> Connector {
-        let (resolver, certificate_names, pushes) = Default::default();
-        Connector { endpoint, resolver, certificate_names, on_message, pushes }
+        let (resolver, certificate_names, pushes, is_open) = Default::default();
+        Connector { endpoint, resolver, certificate_names, on_message, pushes, is_open }
     }
 
     /// Returns a connector for another address, with the same TLS configuration and message handler.

@@ -35,14 +35,20 @@ impl Connector {
     }
 
     /// Connects to a sentinel. Most have no password and reject the servers' credentials, which does not mean that those are wrong.
-    pub(crate) async fn connect_sentinel(&self) -> Result<Connection, BackendError> {
-        let mut credentials = match &self.credentials {
-            Some(cache) => Some(cache.get().await?),
+    ///
+    /// With `is_open`, it does not try them. Also returns whether the connection has no login.
+    pub(crate) async fn connect_sentinel(&self, mut is_open: bool) -> Result<(Connection, bool), BackendError> {
+        let mut cache = self.credentials.as_ref().filter(|_| !is_open);
+        let mut credentials = match cache {
+            Some(cache) => Some(if let Some(latest) = cache.latest() { latest } else { cache.get().await? }),
             None => None,
         };
-        let (mut peer, mut cache) = (None, self.credentials.as_ref());
+        let mut peer = None;
         let result = loop {
             let login = &self.login(credentials.as_ref());
+            if is_open {
+                break self.connect(Greeting::Resp2WithoutPassword, login, &mut peer).await;
+            }
             match self.connect(Greeting::Resp2, login, &mut peer).await {
                 Err(ConnectError::UnwantedPassword(_)) => {}
                 Err(ConnectError::Failed(BackendError { permanent: true, .. })) => {
@@ -55,13 +61,13 @@ impl Connector {
                 }
                 result => break result,
             }
-            break self.connect(Greeting::Resp2WithoutPassword, login, &mut peer).await;
+            is_open = true;
         };
         if let Some(peer) = peer {
             self.resolver.record_outcome(peer, result.is_ok());
         }
         let connected = result.map_err(ConnectError::into_error)?;
-        Ok((connected.connection, connected.driver))
+        Ok(((connected.connection, connected.driver), is_open))
     }
 
     async fn negotiate(&self, login: &Login, peer: &mut Option<SocketAddr>) -> Result<Connected, BackendError> {

@@ -8,7 +8,7 @@ use crate::runtime::executor::Task;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -80,11 +80,19 @@ impl Session {
         {
             return Ok(report);
         }
-        // Connecting has timeouts of its own, after which the next attempt uses another address of the name.
-        let (connection, driver) = self.connector.connect_sentinel().await?;
-        let driver = self.connector.process.executor.spawn(driver);
-        let open = OpenConnection { connection, _driver: driver, id: None, denies_details: false, listed: None };
-        self.query_in_time(open).await?
+        // A sentinel without a password would count a failed login at each address check.
+        let mut was_open = self.connector.is_open.load(Ordering::Relaxed);
+        loop {
+            // Connecting has timeouts of its own, after which the next attempt uses another address of the name.
+            let ((connection, driver), is_open) = self.connector.connect_sentinel(was_open).await?;
+            let driver = self.connector.process.executor.spawn(driver);
+            let open = OpenConnection { connection, _driver: driver, id: None, denies_details: false, listed: None };
+            let report = self.query_in_time(open).await?;
+            self.connector.is_open.store(is_open && report.is_ok(), Ordering::Relaxed);
+            if !std::mem::take(&mut was_open) || !report.as_ref().is_err_and(|error| error.permanent) {
+                return report;
+            }
+        }
     }
 
     /// Keeps the connection if the query succeeds. The outer error is a timeout.
