@@ -9,6 +9,9 @@ FIRST_JOB_SEED := 1000000000
 FIRST_SCHEDULED_SEED := 2000000000
 # In those from here on, clients are closed while they work: with the usual programs, and with scheduled jobs.
 FIRST_CLOSING_SEEDS := 800000000 2800000000
+# In those from here on, the locks are in a database. The range repeats among the seeds of both kinds of job.
+FIRST_DATABASE_SEED := 700000000
+FIRST_DATABASE_JOB_SEEDS := 1700000000 2700000000
 
 .PHONY: sim
 sim: ## run the deterministic fault simulation (SEEDS=400 FIRST=0), or trace one SEED
@@ -25,6 +28,8 @@ test-sim: setup-build ## lint the simulation, and run SEEDS of it
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_JOB_SEED) 60
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_SCHEDULED_SEED) 60
 	for first in $(FIRST_CLOSING_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 60 || exit; done
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_DATABASE_SEED) 150
+	for first in $(FIRST_DATABASE_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 20 || exit; done
 
 # Compiling costs far more than running the cases or a few seeds. So they share a build without optimization.
 UNOPTIMIZED_CORE := --config profile.ci.package.quorlock.opt-level=0
@@ -39,6 +44,7 @@ test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) o
 	$(call ON_CI_DEPENDENCIES,build) $(UNOPTIMIZED_CORE)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 0 $(FAST_SEEDS)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 800000001 1
+	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 700000001 2
 
 .PHONY: mutants
 mutants: test-mutants ## inject bugs into the core, and check that the simulation finds each

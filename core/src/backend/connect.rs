@@ -14,6 +14,10 @@ fn kind(location: &Location) -> Kind {
     match location {
         #[cfg(feature = "_stores")]
         Location::Database(url) => match url.kind {
+            #[cfg(quorlock_sim)]
+            DatabaseKind::Etcd => Adapter::<super::simulated::Simulated<true>>::KIND,
+            #[cfg(quorlock_sim)]
+            _ => Adapter::<super::simulated::Simulated<false>>::KIND,
             #[cfg(feature = "postgresql")]
             DatabaseKind::PostgreSql => Adapter::<super::postgres::PostgreSql>::KIND,
             #[cfg(feature = "etcd")]

@@ -22,6 +22,8 @@ pub(crate) mod registration;
 pub(crate) mod reply;
 pub(crate) mod request;
 pub(crate) mod setup;
+#[cfg(all(quorlock_sim, feature = "_stores"))]
+mod simulated;
 pub(crate) mod subscriptions;
 mod supervisor;
 pub(crate) mod token;

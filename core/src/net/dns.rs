@@ -5,7 +5,7 @@
 
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
-use crate::runtime::{resource_error, spawn_thread};
+use crate::runtime::{self, resource_error};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Mutex;
@@ -115,8 +115,16 @@ impl HostResolver {
         let (sender, answer) = watch::channel(None);
         let (resolve, host) = (self.resolve, host.to_owned());
         let on_spawn_error = sender.clone();
-        let spawned =
-            spawn_thread(move || _ = sender.send_replace(Some(resolve(&host, port).map_err(|e| e.to_string()))));
+        #[cfg(quorlock_sim)]
+        let spawned = {
+            let (lookup, _) = (runtime::sys::machine().resolve(&host), resolve);
+            tokio::spawn(async move { sender.send_replace(Some(Ok(vec![(lookup.await, port).into()]))) });
+            io::Result::Ok(())
+        };
+        #[cfg(not(quorlock_sim))]
+        let spawned = runtime::spawn_thread(move || {
+            _ = sender.send_replace(Some(resolve(&host, port).map_err(|e| e.to_string())))
+        });
         if let Err(error) = spawned {
             on_spawn_error.send_replace(Some(Err(resource_error(&error).to_string())));
         }

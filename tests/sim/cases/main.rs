@@ -3,15 +3,19 @@
 //! Bounds are in milliseconds. They are the manual's times, plus the round trips of 2 ms that follow.
 #![cfg(quorlock_sim)]
 
+mod addresses;
+mod blind_clients;
 mod bursts;
 mod cancellation;
 mod claims;
+mod databases;
 mod drain;
 mod elections;
 mod expiry;
 mod failover;
 mod handoff_faults;
 mod harness;
+mod idle;
 mod jobs;
 mod key_lifetimes;
 mod lease_ends;

@@ -80,3 +80,13 @@ pub fn scripts_after(server: Server, start: Millis) -> Vec<String> {
     let commands = server.commands().into_iter().filter(|(at, name)| *at > start && *name != name.to_uppercase());
     commands.map(|(_, name)| name).collect()
 }
+
+/// Returns how often the servers have answered this command.
+pub fn count(command: &str) -> usize {
+    servers().flat_map(Server::commands).filter(|(_, name)| name == command).count()
+}
+
+/// Returns how many warnings contain `text`.
+pub fn warned(text: &str) -> usize {
+    warnings().iter().filter(|warning| warning.contains(text)).count()
+}

@@ -9,10 +9,11 @@ mod process;
 mod server;
 mod time;
 
+pub use crate::database::Database;
 pub use crate::plan::Servers::{self, Cluster, DnsName, Quorum, Sentinels, Single};
 pub use logs::{logged, warnings};
 pub use process::{Process, Task, client, client_with, unconnected_client};
-pub use server::{Server, server, servers, set_latency};
+pub use server::{Server, balance_name, server, servers, set_latency, set_lookup_time};
 pub use time::{FOREVER, Millis, Stopwatch, advance, assert_every, assert_within, ms, now, secs, takes, until};
 
 use crate::machine::run_in;
@@ -37,16 +38,23 @@ pub fn case(servers: Servers, script: impl AsyncFn() + Sync) {
 /// Runs `script` as a separate [`case`] on each topology.
 pub fn cases(topologies: impl IntoIterator<Item = Servers>, script: impl AsyncFn() + Sync) {
     for servers in topologies {
-        run(servers, &|| Box::pin(script()));
+        run(Plan::scripted(servers), &format!("{servers:?}"), &|| Box::pin(script()));
+    }
+}
+
+/// Like [`cases`], on databases. An acquire takes two round trips there, and a command has the name of its request, such as `login`.
+pub fn database_cases(databases: impl IntoIterator<Item = Database>, script: impl AsyncFn() + Sync) {
+    for database in databases {
+        run(Plan::scripted(Single).on(database), &format!("{database:?}"), &|| Box::pin(script()));
     }
 }
 
 /// Not generic, so that each case adds little to compile.
-fn run<'a>(servers: Servers, script: &(dyn Fn() -> LocalBoxFuture<'a, ()> + Sync)) {
-    println!("on {servers:?}:");
+fn run<'a>(plan: Plan, name: &str, script: &(dyn Fn() -> LocalBoxFuture<'a, ()> + Sync)) {
+    println!("on {name}:");
     logs::capture();
     let simulate = || {
-        world::run(Plan::scripted(servers), false, async {
+        world::run(plan, false, async {
             // The script has a process of its own, which no fault hits.
             let script = run_in(with(|world| world.start_process(0)), script());
             tokio::time::timeout(HANG_LIMIT, script).await.expect("the case ends within two simulated hours");
@@ -54,7 +62,7 @@ fn run<'a>(servers: Servers, script: &(dyn Fn() -> LocalBoxFuture<'a, ()> + Sync
         });
     };
     // The world and its clock are thread-local. Unoptimized futures need a large stack.
-    let thread = thread::Builder::new().name(format!("{servers:?}")).stack_size(16 << 20);
+    let thread = thread::Builder::new().name(name.to_owned()).stack_size(16 << 20);
     let ended = thread::scope(|scope| thread.spawn_scoped(scope, simulate).expect("a thread").join());
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
 }

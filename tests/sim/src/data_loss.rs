@@ -281,6 +281,7 @@ impl World {
     /// Promotes the replica. The old primary is down for a while, becomes a replica immediately, or stays a primary.
     pub fn fail_over(&mut self, old: usize, lasts: Us, random: u32) {
         let (new, before) = (old ^ 1, self.holders(old));
+        self.nodes[new].succeeded = self.replication_id(old);
         (self.primaries[old / 2], self.nodes[new].promoted) = (new, now());
         (self.nodes[old].replicated, self.nodes[new].replicated) = (None, None);
         self.nodes[new].engine.keyspace.read_only = false;

@@ -5,7 +5,7 @@ use crate::faults::{Fault, Kind};
 use crate::history::{Call, End, Event, name_of};
 use crate::plan::seeded_rng;
 use crate::world::{World, until, with};
-use crate::{network, workers};
+use crate::{names, network, workers};
 use fastrand::Rng;
 use futures_util::future::BoxFuture;
 use quorlock::{Lease, LostReason, sim};
@@ -58,6 +58,10 @@ impl sim::Machine for System {
 
     fn fill(&self, bytes: &mut [u8]) {
         self.rng.borrow_mut().fill(bytes);
+    }
+
+    fn resolve(&self, host: &str) -> BoxFuture<'static, std::net::IpAddr> {
+        Box::pin(names::resolve(host.to_owned()))
     }
 
     fn dial(&self, host: &str) -> BoxFuture<'static, std::io::Result<DuplexStream>> {

@@ -4,6 +4,7 @@
 //! have no other faults.
 
 use crate::clock::{MS, SECOND, Us, now};
+use crate::database::{self, Database};
 use crate::faults::{Fault, Kind};
 use crate::history::Event;
 use crate::plan::{Plan, Servers, pick, seeded_rng};
@@ -40,7 +41,8 @@ pub fn schedule(plan: &Plan, faults: &mut Vec<Fault>) {
     }
     let rng = &mut seeded_rng(plan.seed, "maintenance", 1);
     let mut kinds = vec![Kind::PauseWrites, Kind::NoReplicas, Kind::LoseRecentWrites, Kind::LoseRecentWrites];
-    kinds.extend([Kind::MoveName; 3].into_iter().filter(|_| plan.servers == Servers::DnsName));
+    let has_name = plan.database.map_or(plan.servers == Servers::DnsName, |it| it == Database::Name);
+    kinds.extend([Kind::MoveName; 3].into_iter().filter(|_| has_name));
     for _ in 0..rng.usize(1..=3) {
         let kind = pick(rng, &kinds);
         let lasts = match kind {
@@ -106,6 +108,6 @@ impl World {
     /// Until when the server postpones this command, as after `CLIENT PAUSE WRITE`.
     pub fn postponed_until(&self, node: usize, command: &[Bytes]) -> Us {
         let may_write = matches!(&command[0][..], b"EVAL" | b"EVALSHA" | b"SET" | b"DEL" | b"PEXPIRE" | b"PUBLISH");
-        if may_write { self.nodes[node].writes_paused_until } else { 0 }
+        if may_write || database::is_write(&command[0]) { self.nodes[node].writes_paused_until } else { 0 }
     }
 }

@@ -27,6 +27,8 @@ pub struct Connection {
     pub late: Us,
     pub asking: bool,
     pub got_readonly: bool,
+    /// On a database: the client whose waiters are notified on this connection.
+    pub listens_for: Option<String>,
     /// The server's write count after this connection's last write.
     pub wrote: u64,
     /// Each reply with its arrival time. `None` once the client's end is closed.
@@ -38,10 +40,7 @@ pub struct Connection {
 type Packet = (Vec<Vec<Bytes>>, Us, Us);
 
 pub async fn dial(process: usize, host: String) -> io::Result<DuplexStream> {
-    let node = with(|world| match host.strip_prefix('n') {
-        Some(number) => number.parse().ok().filter(|node| *node < world.nodes.len()),
-        None => Some(world.primaries[0]),
-    });
+    let node = with(|world| world.node_of(&host));
     sleep(with(|world| world.plan.latency)).await;
     let node = node.ok_or(io::ErrorKind::HostUnreachable)?;
     if with(|world| world.machines[process].partitioned_until[node]) > now() {
@@ -70,6 +69,7 @@ impl World {
             late,
             asking,
             got_readonly,
+            listens_for: None,
             wrote,
             replies,
             rng,

@@ -1,11 +1,12 @@
 //! The plan that a seed determines: the servers, the workload and the faults.
 
 use crate::clock::{Clock, MS, SECOND, Us};
+use crate::database::Database;
 use crate::faults::{Fault, Kind};
 use crate::maintenance::{self, Maintenance};
 use fastrand::Rng;
 
-/// The topology of the Redis servers.
+/// The topology of the servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Servers {
     /// One server.
@@ -48,6 +49,8 @@ const FIRST_SCHEDULED_SEED: u64 = 2_000_000_000;
 const RECONNECT_SEEDS: std::ops::Range<u64> = 900_000_000..FIRST_JOB_SEED;
 /// In these seeds, clients are closed while they work. The range repeats among the seeds of scheduled jobs.
 const CLOSING_SEEDS: std::ops::Range<u64> = 800_000_000..900_000_000;
+/// In these seeds, the locks are in a database. The range repeats among the seeds of both kinds of job.
+const DATABASE_SEEDS: std::ops::Range<u64> = 700_000_000..800_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -55,6 +58,8 @@ pub const RATE: i64 = 8;
 pub struct Plan {
     pub seed: u64,
     pub servers: Servers,
+    /// Set if the servers are not Redis.
+    pub database: Option<Database>,
     pub workload: Workload,
     pub processes: usize,
     /// The number of workers in each process.
@@ -111,6 +116,7 @@ impl Plan {
         let plan = Plan {
             seed,
             servers,
+            database: None,
             workload,
             processes: rng.usize(2..=4),
             workers: rng.usize(1..=2),
@@ -133,6 +139,7 @@ impl Plan {
             end: 30 * SECOND + 15 * ttl,
             scripted: false,
         };
+        let plan = if DATABASE_SEEDS.contains(&(seed % FIRST_JOB_SEED)) { plan.without_redis() } else { plan };
         // Each job is a process.
         let plan = if workload == JobLock { Plan { processes: plan.processes + 2, workers: 1, ..plan } } else { plan };
         // Five machines fire a scheduled job, in one seed of ten for 200 ticks.
@@ -144,11 +151,35 @@ impl Plan {
         Plan { max_ttl, new_deployment, clock_ahead: one_in(5, "clock ahead"), ..plan }
     }
 
+    /// Chooses a database, and replaces what only Redis has.
+    fn without_redis(self) -> Plan {
+        use {Database::*, Workload::*};
+        let rng = &mut seeded_rng(self.seed, "database", 0);
+        Plan {
+            workload: if matches!(self.workload, RateLimit | Atomic) { Semaphore } else { self.workload },
+            restart_guard: None,
+            confirm_replicas: false,
+            new_deployment: None,
+            mixed_exact_keys: false,
+            malformed_replies: false,
+            maintenance: Maintenance::of(self.seed, Servers::Single),
+            closes: self.workload != JobLock && rng.u8(..6) == 0,
+            ..self.on(pick(rng, &[Sql, Sql, Hosts, Name, Name, Proxy, Consensus, Consensus]))
+        }
+    }
+
+    /// Moves the locks into a database.
+    pub fn on(self, database: Database) -> Plan {
+        let is_alone = matches!(database, Database::Sql | Database::Consensus);
+        Plan { database: Some(database), servers: if is_alone { Servers::Single } else { Servers::DnsName }, ..self }
+    }
+
     /// Returns the plan of a scripted case, which has no workers and no random faults.
     pub fn scripted(servers: Servers) -> Plan {
         Plan {
             seed: 0,
             servers,
+            database: None,
             workload: Workload::Lock,
             processes: 0,
             workers: 0,
@@ -260,6 +291,16 @@ impl Plan {
     }
 
     pub fn urls(&self) -> Vec<String> {
+        if let Some(database) = self.database {
+            let url = match database {
+                Database::Sql => "postgresql://app@n0/shop",
+                Database::Hosts => "postgresql://app@n0,n1/shop",
+                Database::Name => "postgresql://app@primary/shop",
+                Database::Proxy => "postgresql://app@proxy/shop",
+                Database::Consensus => "etcd://n0",
+            };
+            return vec![url.to_owned()];
+        }
         match self.servers {
             Servers::DnsName => vec!["redis://primary".to_owned()],
             Servers::Sentinels => vec!["redis+sentinel://n2,n3,n4/primary".to_owned()],
@@ -317,7 +358,8 @@ impl Plan {
 
     /// The time after which a fault has no effect left: every orphaned lock has expired, and every waiter has checked.
     pub fn recovery_time(&self) -> Us {
-        self.young_period() + self.delay + 4 * SECOND
+        // On a database, a call or a login may take several seconds to time out.
+        self.young_period() + self.delay + if self.database.is_some() { 10 * SECOND } else { 4 * SECOND }
     }
 }
 

@@ -60,6 +60,7 @@ fn play_in_process(seed: u64, only: Option<&String>, show: bool) -> Result<(), S
             plan.workload,
             plan.servers
         );
+        plan.database.inspect(|database| println!("1 database {database:?}"));
         println!("{} fault Drift", u8::from(plan.drift));
     }
     let counts = world.counts.iter().filter(|(what, _)| !plan.malformed_replies || what.contains("MalformedReply"));
@@ -103,8 +104,9 @@ fn search(seeds: std::ops::Range<u64>, subcommand: &str, plan_filter: &str) -> R
     let (_, counts, failed) = state.into_inner().expect("no panic");
     counts.iter().for_each(|(what, count)| println!("{count:>10} {what}"));
     for (seed, verdict) in &failed {
-        let Plan { servers, workload, .. } = Plan::of(*seed);
-        println!("make sim SEED={seed}  # {servers:?}, {workload:?}: {verdict}");
+        let Plan { servers, database, workload, .. } = Plan::of(*seed);
+        let servers = database.map_or(format!("{servers:?}"), |database| format!("{database:?}"));
+        println!("make sim SEED={seed}  # {servers}, {workload:?}: {verdict}");
     }
     if let Some((seed, verdict)) = failed.first_key_value() {
         let minimized =

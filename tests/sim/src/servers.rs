@@ -27,6 +27,8 @@ pub struct Node {
     pub lacks_replicas_until: Us,
     /// When it was promoted; 0 for never.
     pub promoted: Us,
+    /// The replication ID of the primary that it has replaced.
+    pub succeeded: String,
     /// Its snapshot: the keys at the start of a second, and the number of that second.
     pub saved: (Keys, Us),
     /// How many of its writes its replica has, if it has one.
@@ -35,8 +37,8 @@ pub struct Node {
     pub lags_until: Us,
     /// The send time of the last command that it ran.
     pub last_sent: Us,
-    /// The commands that its ACL forbids.
-    pub denied: Vec<Bytes>,
+    /// The commands and subcommands that its ACL forbids.
+    pub denied: Vec<Vec<Bytes>>,
     /// In a scripted case: the time and the name of each command or script that it has run.
     pub commands: Vec<(Us, String)>,
 }
@@ -66,6 +68,7 @@ impl Node {
                 writes_paused_until: 0,
                 lacks_replicas_until: 0,
                 promoted,
+                succeeded: String::new(),
                 saved,
                 replicated,
                 lags_until,
@@ -117,12 +120,15 @@ impl World {
     pub fn serve(&mut self, id: usize, command: &[Bytes]) {
         let node = self.connections[id].node;
         self.nodes[node].save();
+        if self.plan.database.is_some() {
+            return self.serve_database(id, command);
+        }
         let (writes, loading) = (self.nodes[node].keyspace().writes, now() < self.nodes[node].loading_until);
         let reply = self.cluster_reply(id, command).unwrap_or_else(|| match &command[0][..] {
             _ if now() < self.machines[self.connections[id].process].rejected[node] => {
                 Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
             }
-            name if self.nodes[node].denied.contains(&command[0]) => {
+            name if self.nodes[node].denied.iter().any(|denied| command.starts_with(denied)) => {
                 let name = String::from_utf8_lossy(name).to_lowercase();
                 Reply::Error(format!("NOPERM User default has no permissions to run the '{name}' command"))
             }
@@ -171,15 +177,23 @@ impl World {
     }
 
     fn info(&self, node: usize) -> Reply {
-        let Node { engine, clock, started, started_at, promoted, .. } = &self.nodes[node];
+        let Node { engine, clock, started_at, promoted, succeeded, .. } = &self.nodes[node];
         let mode = if self.is_cluster() { "cluster" } else { "standalone" };
         let role = if engine.keyspace.read_only { "slave" } else { "master" };
-        let (run, up) = (self.run_id(node), clock.read() / SECOND - started_at / SECOND);
+        let (run, up, id) = (self.run_id(node), clock.read() / SECOND - started_at / SECOND, self.replication_id(node));
+        let former = if *promoted == 0 { "0" } else { succeeded };
+        let replica = self.nodes.get(node ^ 1).filter(|_| self.has_replicas() && self.is_primary(node));
+        let is_followed = replica.is_some_and(|it| it.engine.keyspace.read_only && it.started <= now());
+        let replica = if is_followed { "slave0:state=online,lag=0\n" } else { "" };
         Reply::text(format!(
-            "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n\
-             master_replid:{node}/{started}/{promoted}\nmaster_replid2:{promoted}\nserver_time_usec:{}\n",
+            "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n{replica}\
+             master_replid:{id}\nmaster_replid2:{former}\nserver_time_usec:{}\n",
             clock.read()
         ))
+    }
+
+    pub fn replication_id(&self, node: usize) -> String {
+        format!("{node}/{}/{}", self.nodes[node].started, self.nodes[node].promoted)
     }
 
     /// Copies the server's current keys to its replica, after the replication delay.
@@ -235,12 +249,8 @@ impl World {
         let locks: Vec<_> = match script {
             "acquire_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
-            "take_tokens"
-            | "take_tokens_combined"
-            | "confirm_replicas"
-            | "inspect"
-            | "read_record"
-            | "store_record" => vec![],
+            "take_tokens" | "take_tokens_combined" | "confirm_replicas" | "inspect" | "holders" => vec![],
+            "read_record" | "store_record" => vec![],
             "read_job" | "sync_job" | "record_lock_delay" | "transfer" | "count" | "compare_and_set" | "fenced_set" => {
                 vec![]
             }
@@ -270,7 +280,6 @@ impl World {
             let (notified, token) = (notified.iter().map(|token| self.token(token)).collect(), self.token(token));
             let (name, reply, after, deposed) =
                 (name_of(key), reply.clone(), self.lock(node, key), !self.is_primary(node));
-            self.fences.0 = self.fences.0.max((after.fence as Us).min(self.largest_excusable_fence()));
             let run = ScriptRun {
                 node,
                 process,
@@ -285,7 +294,7 @@ impl World {
                 subscribed,
                 deposed,
             };
-            self.record_event(Event::ScriptRun(Box::new(run)));
+            self.record_run(run);
         }
         if let Some((key, _)) =
             self.nodes[node].engine.keyspace.keys.iter().find(|(_, entry)| entry.expires_at_ms.is_none())
@@ -298,6 +307,11 @@ impl World {
         reply
     }
 
+    pub fn record_run(&mut self, run: ScriptRun) {
+        self.fences.0 = self.fences.0.max((run.after.fence as Us).min(self.largest_excusable_fence()));
+        self.record_event(Event::ScriptRun(Box::new(run)));
+    }
+
     /// Every token that holds something on this server, and until when.
     pub fn holders(&mut self, node: usize) -> Vec<(Token, Us)> {
         let is_lock =
@@ -307,6 +321,9 @@ impl World {
     }
 
     fn lock(&mut self, node: usize, key: &[u8]) -> Lock {
+        if self.plan.database.is_some() {
+            return self.database_lock(node, key);
+        }
         let (Node { engine, clock, .. }, mut lock) = (&mut self.nodes[node], Lock::default());
         let (clock, reading) = (*clock, engine.keyspace.now_us);
         let sides: &[u8] = if key == b"a" { b"lock:{a}:fence" } else { key };

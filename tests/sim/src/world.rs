@@ -6,6 +6,7 @@ use crate::data_loss::Losses;
 use crate::faults::Fault;
 use crate::history::{Event, Guarantee, History, Token};
 use crate::machine::Machine;
+use crate::names::Names;
 use crate::network::Connection;
 use crate::plan::Plan;
 use crate::sentinels::{self, Sentinels};
@@ -24,6 +25,7 @@ pub struct World {
     pub primaries: [usize; 2],
     pub slots: Slots,
     pub sentinels: Sentinels,
+    pub names: Names,
     /// All processes, including those that were killed.
     pub machines: Vec<Machine>,
     pub connections: Vec<Connection>,
@@ -101,6 +103,7 @@ pub fn run(plan: Plan, show: bool, main: impl Future<Output = ()>) -> &'static m
             primaries: [0, 2],
             slots: Slots::default(),
             sentinels: Sentinels::default(),
+            names: Names::default(),
             machines: Vec::new(),
             connections: Vec::new(),
             export: Default::default(),

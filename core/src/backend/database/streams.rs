@@ -104,6 +104,11 @@ impl Database {
     pub(crate) async fn open_stream(&self, node: Node) -> DbResult<Stream> {
         let (sockets, unreached) = (&self.endpoint.process.reactor.sockets, |error| tcp::connect_error(&error));
         match (node.address, &self.host(node).location) {
+            #[cfg(quorlock_sim)]
+            (Some(address), _) => {
+                Ok(Box::new(sys::machine().dial(&address.ip().to_string()).await.map_err(unreached)?))
+            }
+            #[cfg(not(quorlock_sim))]
             (Some(address), _) => Ok(Box::new(sockets.tcp(tcp::connect_to(address).await?).map_err(unreached)?)),
             (None, Location::Unix(path)) => {
                 Ok(Box::new(sys::connect(path).await.and_then(|stream| sockets.unix(stream)).map_err(unreached)?))

@@ -3,6 +3,7 @@
 use futures_util::future::BoxFuture;
 use std::cell::Cell;
 use std::io;
+use std::net::IpAddr;
 use tokio::io::DuplexStream;
 
 /// The environment that the simulation provides to a process.
@@ -13,6 +14,8 @@ pub trait Machine {
     fn wall_us(&self) -> u64;
     /// Fills `bytes` with random data.
     fn fill(&self, bytes: &mut [u8]);
+    /// Looks up the address of a database's `host`.
+    fn resolve(&self, host: &str) -> BoxFuture<'static, IpAddr>;
     /// Connects to `host`.
     fn dial(&self, host: &str) -> BoxFuture<'static, io::Result<DuplexStream>>;
 }

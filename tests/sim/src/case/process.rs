@@ -69,6 +69,11 @@ impl Process {
         with(|world| world.machines[self.number].slow[server.0] = (from_now(FOREVER), micros(by)));
     }
 
+    /// Makes a server reject this process's password.
+    pub fn lock_out(&self, server: Server, time: Duration) {
+        with(|world| world.machines[self.number].rejected[server.0] = from_now(time));
+    }
+
     /// Closes the open connections. New ones work.
     pub fn disconnect(&self) {
         with(|world| {

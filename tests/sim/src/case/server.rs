@@ -4,6 +4,7 @@ use super::time::{Millis, from_now, micros, millis};
 use crate::clock::{MS, duration};
 use crate::faults::Kind;
 use crate::history::Event;
+use crate::names::Route;
 use crate::servers::Node;
 use crate::world::with;
 use quorlock::memory_parts::Reply;
@@ -26,6 +27,17 @@ pub fn servers() -> impl Iterator<Item = Server> {
 /// Sets how long every message takes from now on, which is half a round trip.
 pub fn set_latency(one_way: Duration) {
     with(|world| world.plan.latency = micros(one_way));
+}
+
+/// Sets how long a database's client waits for a DNS lookup.
+pub fn set_lookup_time(time: Duration) {
+    with(|world| world.names.lookup_time = micros(time));
+}
+
+/// Makes the first two servers writable, and lets the name or the proxy lead to the one with fewer connections.
+pub fn balance_name() {
+    server(1).node(|node| node.engine.keyspace.read_only = false);
+    with(|world| world.names.route = Route::LeastConnections);
 }
 
 impl Server {
@@ -73,6 +85,12 @@ impl Server {
         with(|world| world.fail_over(self.0, micros(super::FOREVER), 0));
     }
 
+    /// Makes this server writable, and lets the name or the proxy lead to it.
+    pub fn take_name(self) {
+        self.node(|node| node.engine.keyspace.read_only = false);
+        with(|world| world.names.route = Route::To(self.0));
+    }
+
     /// Steps the server's wall clock forward.
     pub fn step_clock(self, by: Duration) {
         with(|world| world.step_clock(self.0, micros(by)));
@@ -83,9 +101,9 @@ impl Server {
         with(|world| world.step_clock(self.0, -micros(by)));
     }
 
-    /// Rejects a command, such as `SUBSCRIBE`, with NOPERM.
+    /// Rejects a command, such as `SUBSCRIBE` or `SENTINEL MASTER`, with NOPERM.
     pub fn deny(self, command: &str) {
-        self.node(|node| node.denied.push(command.into()));
+        self.node(|node| node.denied.push(command.split(' ').map(Vec::from).collect()));
     }
 
     /// Runs a command immediately, as another program would. Its words are separated by spaces, and its name is in upper case.

@@ -117,7 +117,12 @@ fn majority_confirmation(trace: &Trace) -> Verdict {
                     let evicted = vote.2 == 0
                         && plan.confirm_replicas
                         && trace.excused(Guarantee::Durability, record.requested_at, at);
-                    vote.2 == record.fence || evicted || accepted || !record.mode.is_exclusive()
+                    // A database keeps the fence with the holder, so a break raises that of the key first.
+                    vote.2 == record.fence
+                        || plan.database.is_some()
+                        || evicted
+                        || accepted
+                        || !record.mode.is_exclusive()
                 };
                 // Several locks get their common fence in a round of its own.
                 let raised = before.is_none() && record.tokens.len() > 1 && has_majority(&exact);

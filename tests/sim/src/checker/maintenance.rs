@@ -2,6 +2,7 @@
 
 use super::{Rules, Trace, Verdict, ensure};
 use crate::clock::{MS, SECOND, Us};
+use crate::database::Database;
 use crate::faults::{Fault, Kind};
 use crate::history::{Event, ScriptRun, Token};
 use crate::network::KEEPALIVE;
@@ -22,6 +23,12 @@ impl Trace<'_> {
     /// Like [`Trace::sole_fault`], while the fault itself lasts.
     fn during(&self, kind: Kind, at: Us) -> Option<(Us, Fault)> {
         self.sole_fault(kind, at).filter(|(began, fault)| at < began + fault.lasts)
+    }
+
+    /// Whether a process must have noticed a restart at `since` well before `at`. A database's client connects only for a call.
+    fn has_noticed(&self, process: usize, since: Us, at: Us) -> bool {
+        let has_called = |(then, run): (Us, &ScriptRun)| run.process == process && (since..at - SECOND).contains(&then);
+        self.plan.database.is_none() || self.scripts().any(has_called)
     }
 
     /// The releases of a holder with this token.
@@ -49,11 +56,17 @@ fn undone_releases(trace: &Trace) -> Verdict {
         match *event {
             Event::StillHolds { token, since } if trace.sole_fault(Kind::LoseRecentWrites, at).is_some() => {
                 let released = trace.releases(token).any(|(then, run)| {
-                    then < since && run.after.until(token).is_none() && !trace.is_closing(run.process, at)
+                    then < since
+                        && run.after.until(token).is_none()
+                        && !trace.is_closing(run.process, at)
+                        && trace.has_noticed(run.process, since, at)
                 });
                 ensure!(!released, at, "undone release: token {token} has blocked its lock since {since}");
             }
-            Event::Recovered { token } if trace.sole_fault(Kind::LoseRecentWrites, at + 2 * SECOND).is_some() => {
+            // Nobody restores a lock on a database.
+            Event::Recovered { token }
+                if plan.database.is_none() && trace.sole_fault(Kind::LoseRecentWrites, at + 2 * SECOND).is_some() =>
+            {
                 let mut times = trace.releases(token).map(|(then, _)| then);
                 let was_released = times.next().is_some_and(|first| first < at - plan.tolerance());
                 let early = times.find(|then| was_released && (at..at + 1900 * MS).contains(then));
@@ -67,7 +80,10 @@ fn undone_releases(trace: &Trace) -> Verdict {
 
 /// While writes are paused, a release returns after its timeout, and a client opens a connection only every few seconds.
 fn write_pauses(trace: &Trace) -> Verdict {
-    let has_dedicated_connections = trace.plan.workload == Workload::Atomic || trace.plan.confirm_replicas;
+    // The simulated etcd needs a connection for each probe. The real one has streams.
+    let has_probes = trace.plan.database == Some(Database::Consensus);
+    let has_dedicated_connections =
+        trace.plan.workload == Workload::Atomic || trace.plan.confirm_replicas || has_probes;
     for (at, event) in trace.events() {
         match *event {
             Event::Reported(Report::Released { began }) if trace.sole_fault(Kind::PauseWrites, at).is_some() => {

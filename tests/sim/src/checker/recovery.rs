@@ -1,4 +1,4 @@
-//! Rules for a single server that has lost its locks.
+//! Rules for a single Redis server that has lost its locks.
 
 use super::{Rules, Trace, Verdict, can_coexist, ensure};
 use crate::clock::SECOND;
@@ -12,7 +12,8 @@ pub const RULES: Rules = &[grace_period, restores];
 /// A client that knew the server before its restart takes no lock during the grace period, which begins when the server accepts writes.
 fn grace_period(trace: &Trace) -> Verdict {
     let (mut started, mut knew) = (BTreeMap::new(), BTreeSet::new());
-    for (at, event) in trace.events().filter(|_| trace.plan.servers == Servers::Single) {
+    for (at, event) in trace.events().filter(|_| trace.plan.servers == Servers::Single && trace.plan.database.is_none())
+    {
         match event {
             Event::Started { node } | Event::Loaded { node } => drop(started.insert(node, at)),
             Event::ScriptRun(run) if !trace.excused(Guarantee::Renewal, at, at) && trace.is_undisturbed(at, at) => {

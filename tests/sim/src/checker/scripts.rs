@@ -59,7 +59,10 @@ fn queues(trace: &Trace) -> Verdict {
             at,
             "queue: token {token} is enqueued without a subscription"
         );
-        if let Some(first) = after.queue.first().filter(|first| *first != token && before.queue.first() != Some(first))
+        // A database keeps a waiter in the queue until its claim, and has notified the next one before that.
+        let must_notify = trace.plan.database.is_none();
+        if let Some(first) =
+            after.queue.first().filter(|first| must_notify && *first != token && before.queue.first() != Some(first))
         {
             ensure!(
                 notified.contains(first) || trace.plan.mixed_exact_keys || !trace.is_undisturbed(at, at),
@@ -89,6 +92,8 @@ fn retries_after_subscribing(trace: &Trace) -> Verdict {
         let retries =
             trace.history[index..].iter().take_while(|(then, _)| *then < at + tolerance).any(
                 |(_, event)| match event {
+                    // A database notifies on a connection of its own.
+                    Event::ScriptRun(run) if trace.plan.database.is_some() => run.process == process,
                     Event::ScriptRun(run) => run.connection == connection,
                     other => matches!(other, Event::Fault(_)),
                 },

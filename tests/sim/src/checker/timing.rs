@@ -12,6 +12,8 @@ pub const RULES: Rules = &[waits];
 
 /// How many requests or connections of one attempt may time out in a row.
 const MAX_TIMEOUTS: Us = 4;
+/// The timeout of a call grows up to this while a database is slow.
+const LONGEST_DATABASE_TIMEOUT: Us = 5 * SECOND;
 /// A split vote is retried for 1.5 s, with pauses of up to 200 ms.
 const SPLIT_VOTE: Us = 1700 * MS;
 /// How long a shared job of `quorlock run` waits for another that has stalled in the queue.
@@ -39,7 +41,8 @@ impl Trace<'_> {
         let delays = self.faults.iter().filter(|(began, it)| {
             it.kind == Kind::Delay && it.process == process && *began <= to && from <= began + 2 * it.lasts
         });
-        MAX_TIMEOUTS * delays.map(|(_, delay)| 2 * delay.lasts).fold(SECOND, Us::max) + self.plan.tolerance()
+        let timeout = if self.plan.database.is_some() { LONGEST_DATABASE_TIMEOUT } else { SECOND };
+        MAX_TIMEOUTS * delays.map(|(_, delay)| 2 * delay.lasts).fold(timeout, Us::max) + self.plan.tolerance()
     }
 }
 

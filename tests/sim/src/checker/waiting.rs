@@ -3,7 +3,7 @@
 use super::{Rules, Trace, Verdict, can_coexist, ensure};
 use crate::clock::{MS, SECOND, Us};
 use crate::faults::Kind;
-use crate::history::{Call, End, Event, Guarantee};
+use crate::history::{Call, End, Event, Guarantee, Mode};
 use crate::network::KEEPALIVE;
 use crate::plan::{Servers, Workload};
 use quorlock::ErrorKind;
@@ -164,6 +164,10 @@ fn handoff_cost(trace: &Trace) -> Verdict {
         .filter(|record| record.tokens.len() == 1 && plan.workload != Workload::RunOnce && !plan.mixed_exact_keys)
     {
         let Some((ended, End::Released)) = record.ended else { continue };
+        // A database reserves nothing for a notified waiter. One that knows of fewer permits may be overtaken, and must try again.
+        if plan.database.is_some() && trace.unknown_permits(record).is_some_and(|unknown| unknown != Mode::Permits(0)) {
+            continue;
+        }
         if ended - record.requested_at < 100 * MS && trace.is_undisturbed(record.requested_at, ended + plan.tolerance())
         {
             let sent = &sent[record.tokens.values().next().expect("one")];

@@ -34,6 +34,7 @@ impl DatabaseKind {
 
     fn is_enabled(self) -> bool {
         match self {
+            _ if cfg!(quorlock_sim) => true,
             DatabaseKind::PostgreSql => cfg!(feature = "postgresql"),
             DatabaseKind::Etcd => cfg!(feature = "etcd"),
             DatabaseKind::MySql => cfg!(feature = "mysql"),

@@ -1,0 +1,178 @@
+//! The layer that all databases share: logins, reconnects, the order of requests, and releases in the background.
+
+use crate::support::*;
+use quorlock::ErrorKind::{Refused, Unavailable};
+use quorlock_sim::case::Database::*;
+use quorlock_sim::case::*;
+
+fn times_of(command: &str) -> Vec<Millis> {
+    server(0).commands().into_iter().filter(|(_, name)| name == command).map(|(at, _)| at).collect()
+}
+
+/// Starts an acquire, and waits until it has joined the queue.
+async fn waiter(client: &Process) -> Task<quorlock::Result<quorlock::Lease>> {
+    let task = client.spawn(client.lock("a").acquire());
+    advance(ms(50)).await;
+    task
+}
+
+#[test]
+fn refused_logins_back_off_from_two_seconds_to_five_minutes() {
+    database_cases([Sql], async || {
+        let client = unconnected_client(|it| it);
+        client.lock_out(server(0), FOREVER);
+        for _ in 0..900 {
+            assert_fails(Refused, client.spawn(client.lock("a").try_acquire()).await);
+            advance(secs(1)).await;
+        }
+        let seconds: Vec<_> = times_of("login").windows(2).map(|pair| (pair[1] - pair[0]) / 1000).collect();
+        assert_eq!((seconds, warnings().len()), (vec![2, 6, 18, 54, 162, 300, 300], 1));
+    });
+}
+
+#[test]
+fn a_lease_survives_a_refusal_that_is_shorter_than_its_ttl() {
+    database_cases([Sql], async || {
+        let (client, lease) = holder().await;
+        client.lock_out(server(0), secs(20));
+        client.disconnect();
+        advance(secs(60)).await;
+        assert!(lease.held() && count("login") <= 7, "{} logins", count("login"));
+    });
+}
+
+#[test]
+fn a_client_connects_again_only_when_it_needs_to() {
+    database_cases([Sql], async || {
+        let client = client().await;
+        client.disconnect();
+        advance(secs(600)).await;
+        assert_eq!(count("login"), 1);
+        let _lease = takes(7..=7, client.lock("a").acquire()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_holder_learns_of_its_loss_as_soon_as_it_has_reconnected() {
+    database_cases([Sql, Consensus], async || {
+        let (_client, lease) = holder().await;
+        advance(secs(2)).await;
+        server(0).restart_empty();
+        takes(5..=10, lease.lost()).await;
+    });
+}
+
+#[test]
+fn a_waiter_gets_its_handoff_after_a_reconnect() {
+    database_cases([Sql], async || {
+        let ((_holder, held), client) = (holder().await, client().await);
+        let next = waiter(&client).await;
+        advance(secs(2)).await;
+        client.disconnect();
+        advance(ms(50)).await;
+        drop(hand_off(&held, next).await);
+    });
+}
+
+#[test]
+fn a_connection_that_stops_answering_is_replaced_after_two_seconds() {
+    database_cases([Sql], async || {
+        let (client, lease) = holder().await;
+        advance(secs(2)).await;
+        client.lose_replies();
+        assert_fails(Unavailable, takes(1_000..=1_005, lease.extend(None)).await);
+        takes(1_000..=1_015, lease.extend(None)).await.unwrap();
+    });
+}
+
+#[test]
+fn a_lease_moves_to_the_other_host_after_a_failover() {
+    database_cases([Hosts, Name, Proxy], async || {
+        let (_client, lease) = holder().await;
+        advance(secs(2)).await;
+        server(0).fail_over();
+        takes(7..=12, lease.extend(None)).await.unwrap();
+        advance(secs(60)).await;
+        assert!(lease.held() && server(1).has("lock:{a}"));
+    });
+}
+
+#[test]
+fn a_slow_member_that_answers_keeps_the_lease_alive() {
+    database_cases([Consensus], async || {
+        let (_client, lease) = holder().await;
+        for _ in 0..40 {
+            server(0).pause_writes(ms(2_999));
+            advance(secs(3)).await;
+        }
+        assert!(lease.held() && count("login") <= 3, "{} logins", count("login"));
+    });
+}
+
+#[test]
+fn a_cancelled_acquire_is_undone_after_it_has_taken_effect() {
+    database_cases([Sql], async || {
+        let client = client().await;
+        let acquire = client.spawn(client.lock("a").acquire());
+        advance(ms(1)).await;
+        acquire.cancel();
+        advance(ms(10)).await;
+        assert!(times_of("acquire") < times_of("release") && !server(0).has("lock:{a}"));
+    });
+}
+
+#[test]
+fn a_release_that_fails_is_delivered_when_the_server_is_back() {
+    database_cases([Sql], async || {
+        let (_client, lease) = holder().await;
+        server(0).stop(secs(5));
+        let start = Stopwatch::start();
+        assert_fails(Unavailable, lease.release().await);
+        start.ends_at(5_000..=5_510, until(|| !server(0).has("lock:{a}"))).await;
+    });
+}
+
+#[test]
+fn a_release_that_is_resent_reports_that_the_lock_was_held() {
+    database_cases([Sql], async || {
+        let (client, lease) = holder().await;
+        advance(secs(2)).await;
+        client.lose_replies();
+        let disconnect = async {
+            until(|| !server(0).has("lock:{a}")).await;
+            client.disconnect();
+        };
+        assert!(tokio::join!(lease.release(), disconnect).0.unwrap());
+    });
+}
+
+#[test]
+fn a_release_that_a_crash_undoes_is_repeated_on_the_next_connection() {
+    database_cases([Sql], async || {
+        let (client, lease) = holder().await;
+        advance(secs(2)).await;
+        server(0).stall_copies(secs(1));
+        release(&lease).await;
+        server(0).restart_from_snapshot();
+        advance(secs(1)).await;
+        assert!(server(0).has("lock:{a}"));
+        client.inspect("other").await.unwrap();
+        takes(0..=2, until(|| !server(0).has("lock:{a}"))).await;
+    });
+}
+
+/// The client completes 160 reads a second.
+#[test]
+fn a_burst_of_reads_delays_no_renewal_or_release() {
+    database_cases([Sql], async || {
+        let (client, lease) = holder().await;
+        set_distance(&client, ms(50));
+        for number in 0..500 {
+            let reader = quorlock::Client::clone(&client);
+            drop(client.spawn(async move { reader.inspect(&format!("other {number}")).await }));
+        }
+        advance(ms(1)).await;
+        takes(100..=100, lease.extend(None)).await.unwrap();
+        takes(100..=100, release(&lease)).await;
+    });
+}
