@@ -61,6 +61,13 @@ $(TARGET)/etcd-3.5/.made: tools/debian.sh
 	$< $(@D) trixie "$$(dpkg --print-architecture)" etcd-server etcd-client
 	@touch $@
 
+# No package has the newest etcd, so it is built from its Go module, without optimization. The client of 3.5 works with it.
+$(TARGET)/etcd-3.7/.made: tools/etcd/go.sum $(TARGET)/etcd-3.5/.made
+	tools/conda.sh $(TARGET)/go 'go-nocgo 1.26.*'
+	cd tools/etcd && CGO_ENABLED=0 $(abspath $(TARGET))/go/bin/go build -gcflags=all='-N -l' -o $(abspath $(@D))/usr/bin/etcd go.etcd.io/etcd/server/v3
+	cp $(TARGET)/etcd-3.5/usr/bin/etcdctl $(@D)/usr/bin
+	@touch $@
+
 # Debian has only MariaDB.
 MYSQL_8.4 := 8.4.2
 MYSQL_9 := 9.6.0

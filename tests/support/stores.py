@@ -269,7 +269,8 @@ class Etcd(Store):
                 given += [f"--listen-client-urls=http://{self.hosts[n]},https://{self.with_tls}"]
             # Builds write to the same disk, which would make each fsync take seconds.
             command = ["setpriv", "--pdeathsig=KILL", self.BIN / "etcd", *given, "--unsafe-no-fsync", *self.options]
-            self.members[n] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            with (self.folder / f"{n}.log").open("ab") as log:
+                self.members[n] = subprocess.Popen(command, stdout=log, stderr=log)
         for _ in range(12):
             with contextlib.suppress(RuntimeError):
                 return self.ctl("endpoint", "health")

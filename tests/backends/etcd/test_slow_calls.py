@@ -11,9 +11,11 @@ from shared_fixtures import on_backends
 from stores import freeze
 
 from ..helpers import KEY
-from .support import FrameProxy
+from .fake_server import DATA, response
+from .support import FRAME_HEADER, FrameProxy
 
 pytestmark = on_backends("etcd")
+PERMISSION_DENIED = 7
 
 
 class SlowMember(FrameProxy):
@@ -32,9 +34,20 @@ class SlowMember(FrameProxy):
             self.first_has_closed.set()
 
 
+class MemberThatDeniesItsStatus(SlowMember):
+    """As etcd 3.6.0 does for any user but root."""
+
+    def on_request(self, link, message):
+        # Only the status request has no fields.
+        if message[3] == DATA and message[FRAME_HEADER:] == bytes(5):
+            link.client.sendall(response(int.from_bytes(message[5:FRAME_HEADER]), PERMISSION_DENIED))
+        else:
+            super().on_request(link, message)
+
+
 @pytest.fixture
-def member(server, stack):
-    member = stack.enter_context(contextlib.closing(SlowMember(server)))
+def member(server, stack, request):
+    member = stack.enter_context(contextlib.closing(getattr(request, "param", SlowMember)(server)))
     stack.callback(member.accepts_logins.set)
     return member
 
@@ -47,6 +60,7 @@ def client(member, connect_with_defaults):
     return client
 
 
+@pytest.mark.parametrize("member", [SlowMember, MemberThatDeniesItsStatus], indirect=True)
 def test_an_overdue_call_that_ends_before_the_login_keeps_its_connection(member, client):
     lease = client.acquire("job", ttl=300, wait=40)
     member.before[KEY.encode()] = lambda: eventually(lambda: member.connections > 1)
