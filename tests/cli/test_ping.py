@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+import quorlock
 from bed import ROOT, connect
 
 from .helpers import each_build, with_builds
@@ -78,3 +79,13 @@ def test_ping_needs_the_permissions_for_locks_and_no_others(cli, bed, url, rules
     bed.cmd(0, *documented.split(), *rules.split())
     cli("ping", *flags.split(), "--url", url.replace("//", "//locks:secret@")).exits(status)
     assert status or not connect(url).keys("*ping-0}")
+
+
+def test_ping_shows_that_a_user_may_not_run_info(cli, bed, url):
+    assert json.loads(cli("ping", "--json").exits().out)[0]["warnings"] == []
+    bed.cmd(0, "ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-@dangerous")
+    as_app = url.replace("//", "//app:secret@")
+    assert re.search("up, .*, warning: cannot detect restarts .*allow INFO$", cli("ping", "--url", as_app).exits().out)
+    (warning,) = json.loads(cli("ping", "--json", "--url", as_app).exits().out)[0]["warnings"]
+    with quorlock.Client(as_app) as client:
+        assert client.ping(30)[0].warnings == (warning,)

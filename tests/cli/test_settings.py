@@ -2,10 +2,11 @@
 
 import json
 import os
+import re
 from pathlib import Path
 
 import pytest
-from bed import Bed, connect
+from bed import ROOT, Bed, connect
 from databases import free_port
 from programs import eventually
 from quorlock import Client
@@ -42,6 +43,33 @@ def test_the_password_can_come_from_a_file(run: Start, bed: Bed, url: str) -> No
     run("true", f"--password-file={file}", QUORLOCK_URL=as_app).exits(0)
     run("true", QUORLOCK_PASSWORD_FILE=file, QUORLOCK_URL=as_app).exits(0)
     assert "cannot be read" in run("true", "--password-file=missing").exits(64).err
+
+
+# The client options that cannot change who holds a lock or who may, or that each subcommand sets for itself.
+NOT_ABOUT_SAFETY = {"ttl", "wait", "label", "server_timeout", "claim_window", "username", "password", "credentials", "language"}
+
+
+def test_every_client_option_that_affects_safety_has_a_flag_and_a_variable(cli: Start, url: str) -> None:
+    struct = (ROOT / "core/src/options/mod.rs").read_text().partition("pub struct ClientOptions {")[2].partition("\n}")[0]
+    options = set(re.findall(r"^    pub (\w+):", struct, re.MULTILINE))
+    assert options > NOT_ABOUT_SAFETY | {"restart_guard", "confirm_replicas"}
+    manual = (ROOT / "docs/command-line.md").read_text()
+    ping = ["ping", "--url", url.replace("redis:", "rediss:")]  # Without TLS, no certificate is read.
+    for option in options - NOT_ABOUT_SAFETY:
+        name = "key_prefix" if option == "prefix" else option
+        flag, variable = f"--{name.replace('_', '-')}", f"QUORLOCK_{name.upper()}"
+        assert f"`{flag}`" in manual and f"`{variable}`" in manual
+        # No option accepts this value, so the error shows that it has reached that option.
+        for refused in [cli(*ping, f"{flag}={{"), cli(*ping, **{variable: "{"})]:
+            assert re.search(f"{option}|{flag}|{variable}", refused.exits(64).err), option
+
+
+def test_the_restart_guard_and_replica_confirmation_apply_to_a_job(run: Start) -> None:
+    assert "only 0 of 1 replicas" in run("true", "--confirm-replicas", "1").exits(69).err
+    assert "only 0 of 1 replicas" in run("true", QUORLOCK_CONFIRM_REPLICAS=' "1"\r').exits(69).err
+    assert "restart_guard" in run("true", "--restart-guard", "TRUE", "--max-ttl", "1h").exits(69).err
+    assert "restart_guard" in run("true", QUORLOCK_RESTART_GUARD="yes\n", QUORLOCK_MAX_TTL="1h").exits(69).err
+    run("true", "--restart-guard", "off", "--confirm-replicas=0", QUORLOCK_RESTART_GUARD="on", QUORLOCK_CONFIRM_REPLICAS="1").exits(0)
 
 
 @each_build
