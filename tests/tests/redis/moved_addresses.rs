@@ -1,5 +1,6 @@
 //! An idle client follows an address that moves to another primary.
 
+use crate::support::client_with_long_timeout;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::log::Level;
@@ -43,6 +44,13 @@ fn name_of(server: &Server) -> Proxy {
     name
 }
 
+/// Returns a primary that has taken over from `old`, which keeps running.
+fn successor(old: &Server) -> Server {
+    let new = old.replica();
+    new.cmd(&["REPLICAOF", "NO", "ONE"]);
+    new
+}
+
 /// Returns a client of the sentinels behind `names`, and the server's name in its log.
 fn sentinel_client(names: &[Proxy]) -> (Client, String) {
     let hosts: Vec<_> = names.iter().map(|name| name.address().to_string()).collect();
@@ -63,8 +71,44 @@ fn await_grace_period(monitor: &mut Monitor) {
     std::thread::sleep(GRACE_PERIOD + ms(1000));
 }
 
+#[test]
+fn two_servers_of_a_quorum_can_swap_their_addresses() {
+    let servers = Server::several::<3>();
+    let names = servers.each_ref().map(Server::proxy);
+    let client = client_with_long_timeout(names.iter().map(Proxy::url).collect::<Vec<_>>());
+    let lease = client.lock("a").wait(ms(30_000)).acquire().unwrap();
+    eventually("all servers have the lock", || servers.iter().all(|server| server.exists("lock:{a}")));
+    names[0].route_to(&servers[1]);
+    names[1].route_to(&servers[0]);
+    names[..2].iter().for_each(Proxy::cut);
+    assert!(client.lock("b").wait(ms(30_000)).acquire().unwrap().release().unwrap());
+    assert!(lease.release().unwrap());
+}
+
 mod slow {
     use super::*;
+
+    #[test]
+    fn a_former_primary_that_has_restarted_is_followed_only_after_a_minute() {
+        let former = Server::start();
+        let current = successor(&former);
+        // Its snapshot has the replication ID that it once shared with the current primary.
+        former.cmd(&["SAVE"]);
+        former.kill();
+        former.start_with_data();
+        let name = name_of(&current);
+        let holder = client(&name.url());
+        let _lease = holder.lock("a").acquire().unwrap();
+        let began = Instant::now();
+        name.route_to(&former);
+        within_limit("the client has checked", || !warnings(&name).is_empty());
+        assert!(warnings(&name)[0].starts_with("the address leads to a server that has just started"));
+        while !former.exists("lock:{a}") {
+            assert!(began.elapsed() < ms(60_000) + LIMIT, "the client has not moved");
+            std::thread::sleep(ms(50));
+        }
+        assert!(began.elapsed() >= ms(60_000), "{:?}", began.elapsed());
+    }
 
     #[test]
     fn a_holder_moves_and_restores_its_lock_while_the_old_primary_keeps_running() {
@@ -172,8 +216,8 @@ mod slow {
 
     #[test]
     fn a_connection_that_was_in_a_transaction_during_the_move_is_not_used_again() {
-        let [old, new] = Server::several::<2>();
-        let name = name_of(&old);
+        let old = Server::start();
+        let (new, name) = (successor(&old), name_of(&old));
         let atomic = client(&name.url()).atomic();
         let write = |key: &str, before: &dyn Fn()| {
             atomic.transaction([key], TransactionOptions::default(), |tx| {
@@ -193,7 +237,8 @@ mod slow {
 
     #[test]
     fn a_balancer_does_not_make_a_client_move() {
-        let [first, second] = Server::several::<2>();
+        let first = Server::start();
+        let second = successor(&first);
         let replica = first.replica();
         let name = name_of(&first);
         let holder = client(&name.url());
@@ -264,7 +309,8 @@ mod slow {
 
     #[test]
     fn a_client_moves_in_time_to_a_primary_among_replicas() {
-        let [old, new] = Server::several::<2>();
+        let old = Server::start();
+        let new = successor(&old);
         let replica = new.replica();
         let name = name_of(&old);
         let _idle = client(&name.url());

@@ -97,6 +97,26 @@ fn misconfigured_sentinel_urls_are_explained() {
 }
 
 #[test]
+fn a_sentinel_without_a_password_gets_one_failed_login_until_it_has_one() {
+    let server = Server::start();
+    let sentinels = Sentinels::watch(&server, 1, &[]);
+    let (sentinel, user) = (&sentinels.0[0], ["ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all"]);
+    server.cmd(&user);
+    let client = client_with_long_timeout(format!("redis+sentinel://app:secret@{}/mymaster", sentinels.hosts()));
+    let reconnect = || {
+        server.kill_clients();
+        client.lock("a").wait(ms(20_000)).acquire().unwrap().release().unwrap();
+    };
+    reconnect();
+    sentinel.cmd(&["ACL", "LOG", "RESET"]);
+    reconnect();
+    assert!(sentinel.cmd(&["ACL", "LOG"]).as_array().unwrap().is_empty());
+    sentinel.cmd(&user);
+    sentinel.cmd(&["ACL", "SETUSER", "default", "off"]);
+    reconnect();
+}
+
+#[test]
 fn sentinels_that_do_not_report_failovers_are_used_with_one_warning() {
     let server = Server::start();
     let sentinels = Sentinels::watch(&server, 1, &[]);
@@ -214,6 +234,28 @@ mod slow {
         eventually("the long lease is restored", || new.exists("lock:{long}"));
         long.extend(None).unwrap();
         assert!(long.release().unwrap());
+    }
+
+    #[test]
+    fn a_client_that_cannot_reach_the_sentinels_stops_granting_locks_when_the_replica_is_promoted() {
+        let old = Server::start();
+        let new = old.replica();
+        let sentinels = Sentinels::watch(&old, 1, &[]);
+        let link = sentinels.0[0].proxy();
+        let server = format!("mymaster ({})", link.address());
+        assert!(events("server", &server).is_empty());
+        let blind = client_with_long_timeout(format!("redis+sentinel://{}/mymaster", link.address()));
+        let lease = blind.lock("a").wait(ms(20_000)).acquire().unwrap();
+        link.refuse();
+        link.cut();
+        let is_warning = |message: &str| message.starts_with("cannot reach the sentinels");
+        eventually("it warns", || events("server", &server).iter().any(|event| is_warning(&event.message)));
+        lease.extend(None).unwrap();
+        sentinels.failover();
+        assert!(new.exists("lock:{a}"));
+        for error in [lease.extend(None).unwrap_err(), blind.lock("b").wait(ms(0)).acquire().unwrap_err()] {
+            assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+        }
     }
 
     #[test]
