@@ -1,7 +1,9 @@
 #!/bin/bash
 # Unpacks Debian's server packages into a folder, under usr/bin and usr/sbin. Installing them would start them as services.
 set -euo pipefail
-packages=(prometheus etcd-server etcd-client pgbouncer mariadb-server) # the last one for its ed25519 plugin
+packages=(prometheus etcd-server etcd-client pgbouncer)
+packages+=(pgpool2 '^libmemcached11(t64)?$' '^libhashkit2(t64)?$') # with its libraries, which Debian 13 has renamed
+packages+=(mariadb-server) # for its ed25519 plugin
 mkdir -p "$1"
 cd "$1"
 download() { apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}"; }

@@ -1,12 +1,13 @@
 """An etcd cluster and a ZooKeeper ensemble of three members each, with authentication and with every write flushed to disk."""
 
 import contextlib
+import re
 import subprocess
 import time
 
 import stores
 from databases import PASSWORD
-from deployment import Deployment, until, write_password
+from deployment import Deployment, matching_lines, until, write_password
 from znodes import digest
 
 
@@ -31,6 +32,11 @@ class Consensus(Deployment):
     def start(self, _member):
         self.store.start()
 
+    def complaints(self):
+        """Leaves out those about the machine's load."""
+        lines = matching_lines(self.store.folder.glob("**/*log"), r'"level":"(warn|error)"|WARN|ERROR')
+        return [line for line in lines if not re.search("took too long|slow fdatasync|heartbeat|fsync-ing|ReadIndex|request stats", line)]
+
     def reset(self):
         self.store.wipe()
 
@@ -48,6 +54,10 @@ class AuthenticatedEtcd(stores.Etcd):
 
 class SupportedEtcd(AuthenticatedEtcd):
     BIN = stores.PROGRAMS.parents[1] / "etcd-3.5/usr/bin"
+
+
+class NewestEtcd(AuthenticatedEtcd):
+    BIN = stores.PROGRAMS.parents[1] / "etcd-3.7/usr/bin"
 
 
 class Etcd(Consensus):
@@ -86,6 +96,10 @@ class Etcd(Consensus):
 
 class Etcd34(Etcd):
     STORE = AuthenticatedEtcd
+
+
+class Etcd37(Etcd):
+    STORE = NewestEtcd
 
 
 class ZooKeeper(Consensus):

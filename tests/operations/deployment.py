@@ -1,5 +1,6 @@
 """What an event needs to know about a set of servers."""
 
+import re
 import signal
 import time
 from pathlib import Path
@@ -16,6 +17,10 @@ def until(condition, what, timeout=120):
     return result
 
 
+def matching_lines(files, pattern):
+    return [line for file in files for line in Path(file).read_text(errors="replace").splitlines() if re.search(pattern, line)]
+
+
 class Deployment:
     """Members are numbered as in `ports`. Each subclass also has:
 
@@ -23,6 +28,7 @@ class Deployment:
     - `pids(member)`: its processes, with the main one first
     - `kill(member)`, and `start(member)`, which returns when the member serves
     - `switch_over()` if `SWITCHES_OVER`, and `is_replaced(member)` if `FAILS_OVER`
+    - `complaints()`: the warnings and errors in the servers' logs
     - `set_password(password)`, and `leftovers(names)`: what the servers still have of these locks
     """
 

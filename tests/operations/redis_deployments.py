@@ -7,7 +7,7 @@ import quorlock
 import redis
 from bed import ROOT, Bed
 from databases import HOST, PASSWORD
-from deployment import Deployment, until, write_password
+from deployment import Deployment, matching_lines, until, write_password
 
 FAILURE_TIMEOUT_MS = 3000
 """Sentinel's `down-after-milliseconds` and the cluster's `cluster-node-timeout`."""
@@ -71,6 +71,13 @@ class Redis(Deployment):
         self.set_password(PASSWORD, password)
         write_password(file, password)
         self.set_password(password)
+
+    def complaints(self):
+        """Includes the failed logins and denied commands."""
+        members = range(len(self.ports))
+        logs = [f"/proc/{self.info(member, 'process_id')}/cwd/log" for member in range(self.MEMBERS)]
+        denied = (dict(zip(entry[::2], entry[1::2], strict=True)) for member in members for entry in self.command(member, "ACL", "LOG"))
+        return matching_lines(logs, r"\d # ") + [f"{it['reason']} {it['object']}: {it['count']} times" for it in denied]
 
     def writable(self):
         return [member for member in range(self.MEMBERS) if self.info(member, "role") == "master"]

@@ -6,7 +6,9 @@ import signal
 import mysql_servers
 import stores
 from databases import HOST, PASSWORD, USER, program
-from deployment import Deployment, until
+from deployment import Deployment, matching_lines, until
+
+COMPLAINT = r"(?i)warning|error|fatal|unexpected|could not|aborted"
 
 
 class Pair(Deployment):
@@ -37,6 +39,9 @@ class Pair(Deployment):
 
     def set_password(self, password):
         self.members[self.primary].set_password(password)
+
+    def complaints(self):
+        return matching_lines([member.folder / "log" for member in self.members], COMPLAINT)
 
     def reset(self):
         self.members[self.primary].wipe()

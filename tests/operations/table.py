@@ -1,4 +1,4 @@
-"""Reads the table of events and backends from the manual."""
+"""Reads the manual's tables of events and of budgets."""
 
 import re
 from dataclasses import dataclass
@@ -17,10 +17,19 @@ class Cell:
 
 def read_table():
     """Returns the cells by event and backend. A cell is None where the event does not apply."""
+    return read("Event", parse)
+
+
+def read_budgets():
+    """Returns the budgets of a healthy system, by what is counted and by backend."""
+    return read("At most", int)
+
+
+def read(corner, parse_cell):
     text = (ROOT / "docs/backends.md").read_text()
-    header, _, *rows = re.search(r"^\| Event \|.*?(?=\n\n)", text, re.MULTILINE | re.DOTALL)[0].splitlines()
+    header, _, *rows = re.search(rf"^\| {corner} \|.*?(?=\n\n)", text, re.MULTILINE | re.DOTALL)[0].splitlines()
     backends = split(header)[1:]
-    return {(event, backend): parse(cell) for event, *cells in map(split, rows) for backend, cell in zip(backends, cells, strict=True)}
+    return {(row, backend): parse_cell(cell) for row, *cells in map(split, rows) for backend, cell in zip(backends, cells, strict=True)}
 
 
 def split(row):

@@ -3,18 +3,22 @@
 import asyncio
 import contextlib
 import json
+import time
+from datetime import UTC, datetime
 
 import consensus_deployments
 import pytest
 import quorlock
 import redis_deployments
 import sql_deployments
+from application import Application
 from bed import ROOT
 from databases import PASSWORD
 from events import EVENTS, SYNC_LATENCY
 from judge import judge
+from network import Network
 from run import Run
-from table import Cell, read_table
+from table import Cell, read_budgets, read_table
 
 BACKENDS = {
     "Redis": redis_deployments.Redis,
@@ -55,6 +59,56 @@ def test_event(event, backend, request):
 
 def test_a_slow_disk_costs_no_lease_on_etcd_3_4(request):
     check_event("Slow disk", "etcd 3.4", consensus_deployments.Etcd34, Cell(30, set()), request)
+
+
+@pytest.mark.parametrize("event", ["Crash and restart", "Frozen leader", "Rotated password"])
+def test_the_newest_etcd_does_as_well_as_the_table_says(event, request):
+    check_event(event, "etcd 3.7", consensus_deployments.Etcd37, read_table()[event, "etcd"], request)
+
+
+def test_the_newest_etcd_reuses_leases_and_keeps_none_for_a_rewritten_record(stack):
+    deployment = stack.enter_context(contextlib.closing(consensus_deployments.Etcd37()))
+    client = stack.enter_context(quorlock.Client(deployment.url(deployment.hosts(deployment.seeds())), password=PASSWORD, wait=30))
+
+    def leases_after_run(tick):
+        client.scheduled("report", every=60).at(datetime(2026, 1, 1, 0, tick, tzinfo=UTC)).run(lambda _: None)
+        return {lease["id"] for lease in deployment.store.ctl("lease", "list")["leases"]}
+
+    first = leases_after_run(0)
+    last = [leases_after_run(tick) for tick in range(1, 6)][-1]
+    # Only the record's lease is new. Those of the lock and of the client's registration are the same.
+    assert (len(last), len(last - first)) == (len(first), 1)
+
+
+@pytest.mark.parametrize("event, backend", [parameters("healthy and idle", backend) for backend in BACKENDS])
+def test_a_healthy_idle_system_stays_within_its_budget_and_logs_nothing(event, backend, request, stack):
+    fixtures = ["routes_library", "idle_deployments", "tmp_path", "record_property"]
+    routes_library, idle_deployments, tmp_path, record_property = map(request.getfixturevalue, fixtures)
+    deployment = stack.enter_context(contextlib.closing(idle_deployments.pop(BACKENDS[backend], None) or BACKENDS[backend]()))
+    deployment.reset()
+    deployment.set_password(PASSWORD)
+    network = stack.enter_context(Network(deployment.ports))
+    application = Application(routes_library, tmp_path, network.environment("near", deployment.seeds()))
+    stack.callback(application.kill)
+    urls, name = deployment.url(deployment.hosts(deployment.seeds())), deployment.lock_name("leader")
+    application.run(f"calls = []; credentials = lambda: calls.append(1) or {PASSWORD!r}")
+    application.run(f"holder, waiter, idle = (quorlock.Client({urls!r}, credentials=credentials, wait=600) for _ in range(3))")
+    application.run(f"idle.acquire({name!r}).release(); lease = holder.acquire({name!r})")
+    application.run(f"threading.Thread(target=waiter.acquire, args=[{name!r}]).start()")
+
+    def totals():
+        logins, calls = application.value("attempts.value, len(calls)")
+        return {"Logins": logins, "Requests": network.requests("near"), "Calls of `credentials`": calls}
+
+    # These are the time in which the clients settle and the measured minute. Nothing on the wire marks their ends.
+    time.sleep(15)
+    before, complaints = totals(), deployment.complaints()
+    time.sleep(60)
+    used = {what: total - before[what] for what, total in totals().items()}
+    record_property("result", f"{backend:10} {event:30} {used}")
+    assert {what: count for what, count in used.items() if count > read_budgets()[what, backend]} == {}
+    assert (application.value("lease.held"), application.err) == (True, "")
+    assert [line for line in deployment.complaints() if line not in complaints] == []
 
 
 def check_event(event, backend, kind, expected, request):
