@@ -91,6 +91,10 @@ pub(crate) trait Inspection {
     fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters>;
     /// Lists the keys that start with `prefix`.
     fn scan(&self, prefix: String) -> Response<Scanned>;
+    /// Lists the keys of the values that start with `prefix` and end with `suffix`. The reply may have other keys too.
+    fn scan_values(&self, prefix: String, _suffix: String) -> Response<Scanned> {
+        self.scan(prefix)
+    }
 }
 
 /// Stores the small values that accompany locks.

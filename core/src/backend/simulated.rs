@@ -195,4 +195,8 @@ impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
         Ok(call!(self.2, "SCAN", prefix)?.iter().map(|key| text(key)).collect())
     }
+
+    async fn scan_values(&self, prefix: &str, _suffix: &str) -> DbResult<Vec<String>> {
+        self.scan(prefix).await
+    }
 }

@@ -199,6 +199,13 @@ impl<S: DatabaseSession> Inspection for Adapter<S> {
         let job = Job::<S>::new(Operation::on_key(&prefix), |session, op| async move { session.scan(&op.key).await });
         Box::pin(self.0.started().run_uncounted(job).map_ok(|keys| Scanned { keys, commands: 1 }))
     }
+
+    fn scan_values(&self, prefix: String, suffix: String) -> Response<Scanned> {
+        let job = Job::<S>::new(Operation::on_key(&prefix), move |session, op| async move {
+            session.scan_values(&op.key, &suffix).await
+        });
+        Box::pin(self.0.started().run_uncounted(job).map_ok(|keys| Scanned { keys, commands: 1 }))
+    }
 }
 
 impl<S: DatabaseSession> Values for Adapter<S> {

@@ -163,4 +163,6 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn read_with_time(&self, key: &str) -> impl DbFuture<(Option<Vec<u8>>, u64)>;
     /// Lists the locks whose key starts with `prefix` and that have contenders.
     fn scan(&self, prefix: &str) -> impl DbFuture<Vec<String>>;
+    /// Lists the keys of the values that start with `prefix` and end with `suffix`. It may include expired values.
+    fn scan_values(&self, prefix: &str, suffix: &str) -> impl DbFuture<Vec<String>>;
 }

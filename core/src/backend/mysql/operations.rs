@@ -382,6 +382,12 @@ impl DatabaseSession for MySql {
         let held = format!("token <> '' AND ends > {NOW} AND LOCATE({}, name) = 1", hex(prefix));
         self.pool.rows(&format!("SELECT name FROM quorlock WHERE {held}")).await?.iter().map(|row| row.get(0)).collect()
     }
+
+    async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
+        let matches = format!("LOCATE({}, name) = 1 AND RIGHT(name, {}) = {}", hex(prefix), suffix.len(), hex(suffix));
+        let rows = self.pool.rows(&format!("SELECT name FROM quorlock WHERE {matches}")).await?;
+        rows.iter().map(|row| row.get(0)).collect()
+    }
 }
 
 impl Drop for MySql {

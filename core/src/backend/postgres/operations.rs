@@ -28,6 +28,9 @@ const SETTINGS: &str = "SELECT pg_is_in_recovery() OR current_setting('transacti
 const SERVER_ID: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
 const READ_WITH_TIME: &str = "SELECT quorlock.read($1), (date_part('epoch', clock_timestamp()) * 1e6)::int8";
+/// No function of the schema lists values, so this needs the permission to read the table.
+const SCAN_VALUES: &str =
+    "SELECT key FROM quorlock.kept WHERE position($1 IN key) = 1 AND substr(key, length(key) - length($2) + 1) = $2";
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
 
@@ -223,6 +226,13 @@ impl DatabaseSession for PostgreSql {
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
         let rows = self.call("keys", &[bytes(prefix)]).await?;
+        Ok(rows.iter().flat_map(|row| row.try_get(0)).flat_map(String::from_utf8).collect())
+    }
+
+    async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
+        let (prefix, suffix) = (prefix.as_bytes(), suffix.as_bytes());
+        let rows = self.connection.query(SCAN_VALUES, &[(&prefix, Type::BYTEA), (&suffix, Type::BYTEA)]).await;
+        let rows = rows.map_err(|error| schema::with_select_advice(error, &self.database))?;
         Ok(rows.iter().flat_map(|row| row.try_get(0)).flat_map(String::from_utf8).collect())
     }
 }

@@ -58,8 +58,21 @@ pub(super) fn with_advice(error: BackendError, database: &Database) -> BackendEr
     BackendError { cause: format!("{}: as the schema's owner, run {}", error.cause, grants(database)), ..error }
 }
 
+/// Like [`with_advice`], for a query that reads the table of values.
+pub(super) fn with_select_advice(error: BackendError, database: &Database) -> BackendError {
+    if error.code != INSUFFICIENT_PRIVILEGE {
+        return error;
+    }
+    let grant = format!("GRANT SELECT (key) ON quorlock.kept TO \"{}\"", escaped_user(database));
+    BackendError { cause: format!("{}: as the schema's owner, run {grant}", error.cause), ..error }
+}
+
+fn escaped_user(database: &Database) -> String {
+    database.login().username.unwrap_or_default().replace('"', "\"\"")
+}
+
 fn grants(database: &Database) -> String {
-    let user = database.login().username.unwrap_or_default().replace('"', "\"\"");
+    let user = escaped_user(database);
     format!(
         "GRANT USAGE ON SCHEMA quorlock TO \"{user}\"; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO \"{user}\""
     )

@@ -102,4 +102,14 @@ impl DatabaseSession for Arc<Session> {
         }
         Ok(used)
     }
+
+    async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
+        self.sync();
+        let (names, _) = self.children(&self.layout.values).await?.unwrap_or_default();
+        Ok(names
+            .iter()
+            .map(|name| key_of(name))
+            .filter(|key| key.starts_with(prefix) && key.ends_with(suffix))
+            .collect())
+    }
 }
