@@ -8,7 +8,7 @@ use crate::lease::holding::machine::Event;
 use crate::options::LockOptions;
 use crate::primitives::admin::probe;
 use crate::primitives::job_lock;
-use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
+use crate::primitives::scheduled::{self, JobRecord, JobRun, Scheduled, ScheduledJob};
 use crate::quorum::context::Stage;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
@@ -28,6 +28,7 @@ pub use crate::primitives::admin::listing::Listing;
 pub use crate::primitives::job_lock::{JobGrant, JobMode};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
+pub use crate::primitives::scheduled::{Forgotten, JobProgress, StoredSchedule, TickPreview};
 pub use crate::runtime::block_on::{block_on, wait};
 pub use crate::runtime::completion::{CompletionQueue, Completions, PendingCall, wait_for};
 pub use crate::runtime::event_loop::EventLoop;
@@ -204,6 +205,26 @@ pub fn keep_until_exit(lease: &Lease) {
 /// Scans for the names that start with `prefix`, like [`Client::names`], in order to read the status of each.
 pub async fn list(client: &Client, prefix: &str) -> Result<Listing> {
     Listing::scan(&client.handle, prefix).await
+}
+
+/// Reads the records of all scheduled jobs whose names start with `prefix`, in order. A damaged record fails only its own name.
+pub async fn list_jobs(client: &Client, prefix: &str) -> Result<Vec<(String, Result<JobRecord>)>> {
+    Box::pin(scheduled::list(&client.handle, prefix)).await
+}
+
+/// Formats records as [`Client::job_metrics`] does. The names must be distinct.
+pub async fn job_gauges(jobs: &[(String, JobRecord)]) -> String {
+    scheduled::gauges(jobs).await
+}
+
+/// Returns the schedule of a job's last attempt. `None` if it had none, or if an earlier version has written the record.
+pub fn job_schedule(record: &JobRecord) -> Option<&StoredSchedule> {
+    record.schedule.as_ref()
+}
+
+/// Like [`ScheduledJob::forget`], but returns what it has cleared.
+pub async fn forget_job(job: &ScheduledJob) -> Result<Forgotten> {
+    job.clear_record().await
 }
 
 /// Takes a test lock on each server that has answered a ping, and returns each one's error. The lock's name starts with `prefix`.

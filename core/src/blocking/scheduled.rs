@@ -86,6 +86,12 @@ impl ScheduledJob {
         ScheduledJob(self.0.at(time))
     }
 
+    /// Returns the job for a run by hand, which runs its tick even if that has succeeded. See [`crate::ScheduledJob::again`].
+    #[must_use]
+    pub fn again(&self) -> ScheduledJob {
+        ScheduledJob(self.0.again())
+    }
+
     /// Makes the job part of the work that holds `lease`. See [`crate::ScheduledJob::within`].
     #[must_use]
     pub fn within(self, lease: &Lease) -> ScheduledJob {

@@ -12,7 +12,7 @@ use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
 use crate::runtime::{self, executor, owner_thread::OwnerThread};
-use crate::stats::{ServerStats, Stats, prometheus, rate_limits::RateLimitStats};
+use crate::stats::{ServerStats, Stats, SuspiciousSkips, prometheus, rate_limits::RateLimitStats};
 use futures_util::future::join_all;
 use std::fmt;
 use std::time::Duration;
@@ -165,12 +165,14 @@ impl Client {
     }
 
     /// Returns [`Client::stats`] and [`Client::rate_limit_stats`] in the Prometheus text format, with `labels` on each sample. Serve it
-    /// with `Content-Type: text/plain; version=0.0.4`.
+    /// with `Content-Type: text/plain; version=0.0.4`. It also counts the skips of scheduled jobs that may be mistakes.
     ///
     /// # Errors
     /// As for [`Stats::prometheus`].
     pub fn prometheus(&self, labels: &[(&str, &str)]) -> Result<String> {
-        prometheus::format(&self.stats(), &self.rate_limit_stats(), labels)
+        let none = SuspiciousSkips::default();
+        let skips = self.handle.existing_state().map_or(&none, |client| &client.counters.suspicious_skips);
+        prometheus::format(&self.stats(), &self.rate_limit_stats(), skips, labels)
     }
 
     /// Returns the servers' addresses, without credentials.

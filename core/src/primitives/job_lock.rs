@@ -110,7 +110,7 @@ pub(crate) async fn acquire_scheduled(job: &ScheduledJob) -> Result<Scheduled<(J
         let (handle, client, name, options) = (handle.clone(), client.clone(), name.clone(), options.clone());
         async move { Attempt { handle, client, name, options, deadline, started }.wait_for_readers().await }.boxed()
     };
-    Ok(match job.begin_with(wait_for_readers).await? {
+    Ok(match job.outwaiting_dying_run().begin_with(wait_for_readers).await? {
         Scheduled::Run((run, lease)) => {
             // This lets the job start with a full TTL.
             lease.extend(None).await?;

@@ -116,6 +116,14 @@ pub(crate) struct Counters {
     wait: Buckets,
     hold: Buckets,
     pub rate_limits: RateLimitCounters,
+    pub suspicious_skips: SuspiciousSkips,
+}
+
+/// The skipped calls of scheduled jobs that may be mistakes, by reason.
+#[derive(Default)]
+pub(crate) struct SuspiciousSkips {
+    pub far_from_tick: Counter,
+    pub other_schedule: Counter,
 }
 
 #[derive(Default)]

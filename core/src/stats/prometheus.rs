@@ -1,7 +1,7 @@
 //! Formats [`Stats`] in the Prometheus text format.
 
 use super::rate_limits::RateLimitStats;
-use super::{Histogram, Stats};
+use super::{Histogram, Stats, SuspiciousSkips};
 use crate::error::{Error, Result};
 
 /// The labels that the metrics themselves use.
@@ -47,7 +47,12 @@ impl Stats {
 }
 
 /// Implements [`Client::prometheus`](crate::Client::prometheus).
-pub(crate) fn format(locks: &Stats, limits: &RateLimitStats, labels: &[(&str, &str)]) -> Result<String> {
+pub(crate) fn format(
+    locks: &Stats,
+    limits: &RateLimitStats,
+    skips: &SuspiciousSkips,
+    labels: &[(&str, &str)],
+) -> Result<String> {
     let mut page = Page { text: locks.prometheus(labels)?, labels };
     let outcomes = [
         ("allowed", limits.allowed),
@@ -60,6 +65,8 @@ pub(crate) fn format(locks: &Stats, limits: &RateLimitStats, labels: &[(&str, &s
     page.scalar("rate_limit_waiting", "gauge", "Calls that are waiting for tokens.", limits.waiting);
     let waited = limits.waited.as_secs_f64();
     page.scalar("rate_limit_waited_seconds_total", "counter", "Time spent waiting for tokens.", waited);
+    let reasons = [("far_from_tick", skips.far_from_tick.get()), ("other_schedule", skips.other_schedule.get())];
+    page.counters("suspicious_skips_total", "Skipped calls of scheduled jobs that may be mistakes.", "reason", reasons);
     Ok(page.text)
 }
 

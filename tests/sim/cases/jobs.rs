@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quorlock::ErrorKind::{Busy, Refused, Unavailable};
-use quorlock::bridge::{JobMode, acquire_job};
+use quorlock::bridge::{JobMode, acquire_job, acquire_scheduled_job};
 use quorlock::{Begun, JobFailure, Lease, LockOptions, RunOnce, RunOnceOptions, ScheduledJob, SkipReason};
 use quorlock_sim::case::*;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -210,6 +210,34 @@ fn a_running_tick_is_skipped_when_the_wait_expires() {
         let skip = takes(5_000..=5_010, job(&rival).begin()).await.unwrap().into_result().unwrap_err();
         assert_eq!(skip.reason, SkipReason::Busy);
     });
+}
+
+#[test]
+fn the_command_skips_for_an_overlap_after_one_ttl_or_half_the_period_or_its_wait() {
+    for (period, wait, delay) in [(3600, 100, 30_000), (21, 100, 10_500), (3600, 5, 5_000), (3600, 0, 0)] {
+        cases(ONE_AND_THREE, async || {
+            let (holder, rival) = (client().await, client().await);
+            let job = |client: &Process| client.scheduled("a").every(secs(period)).wait(secs(wait)).build().unwrap();
+            let _running = job(&holder).at(wall_clock(0) - secs(period)).begin().await.unwrap();
+            let skip = takes(delay..=delay + 20, acquire_scheduled_job(&job(&rival))).await.unwrap();
+            assert_eq!(skip.into_result().unwrap_err().reason, SkipReason::Overlap);
+        });
+    }
+}
+
+#[test]
+fn the_command_runs_its_tick_when_the_lease_of_a_crashed_run_expires() {
+    // The crash is just after the grant, and just after a renewal.
+    for crash_at in [0, 10_020] {
+        cases(ONE_AND_THREE, async || {
+            let (holder, rival) = (client().await, client().await);
+            let _running = hourly(&holder).at(wall_clock(0) - secs(3600)).begin().await.unwrap();
+            advance(ms(crash_at)).await;
+            holder.kill();
+            let begun = takes(20_000..=30_050, acquire_scheduled_job(&hourly(&rival))).await.unwrap();
+            assert_eq!(begun.into_result().unwrap().0.tick(), wall_clock(0));
+        });
+    }
 }
 
 #[test]

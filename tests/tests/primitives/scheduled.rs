@@ -251,3 +251,50 @@ fn metrics_escape_names_and_list_each_job_once() {
     let ended: f64 = successes[1].rsplit(' ').next().unwrap().parse().unwrap();
     assert!((UNIX_EPOCH.elapsed().unwrap().as_secs_f64() - ended).abs() < 60.0, "{page}");
 }
+
+#[test]
+fn only_a_skip_that_may_be_a_mistake_is_counted() {
+    let server = Server::start();
+    let client = client(server.url());
+    let job = |cron, tz| client.scheduled("report").cron(cron).tz(tz).wait(Duration::ZERO).build().unwrap();
+    let counts = || {
+        let page = client.prometheus(&[]).unwrap();
+        let samples = page.lines().filter(|line| line.starts_with("quorlock_suspicious_skips_total{"));
+        samples.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect::<Vec<u32>>()
+    };
+    // Minute 53 is 16:00 in UTC.
+    succeed(&job("0 16 * * *", "UTC"), 53);
+    let table = [
+        ("0 16 * * *", "UTC", 58, [0, 0]),
+        ("0 0 16 * * sunday-saturday", "Etc/UTC", 53, [0, 0]),
+        ("0 16 * * *", "UTC", 59, [1, 0]),
+        ("0 16 * * sun", "UTC", 53, [1, 1]),
+        ("0 16 * * *", "Europe/Berlin", 53, [1, 2]),
+    ];
+    for (cron, tz, time, expected) in table {
+        assert_eq!(skip_reason(&job(cron, tz), time), SkipReason::Done);
+        assert_eq!(counts(), expected, "{cron} in {tz}");
+    }
+    let other = self::client(server.url()).scheduled("report").cron("0 17 * * *").tz("UTC").build().unwrap();
+    let _running = start(&other, 113);
+    assert_eq!(skip_reason(&job("0 18 * * *", "UTC"), 173), SkipReason::Overlap);
+    assert_eq!(counts(), [1, 3]);
+}
+
+#[test]
+fn a_repeat_gets_the_previous_tick_of_the_schedule_if_an_earlier_version_wrote_the_record() {
+    let server = Server::start();
+    let job = client(server.url()).scheduled("report").every(ms(60_000)).wait(LONG).build().unwrap();
+    // As commit 10eea2c9 stores it.
+    let run = "1750000320000 1 1750000320000007 1750000320004 1500 succeeded - - 0123 web-1";
+    server.cmd(&["SET", RECORD, &format!("1750000320000007 1\nsuccess {run}\nattempt {run}\n")]);
+    assert_eq!(skip_reason(&job, 5), SkipReason::Done);
+    assert!(!client(server.url()).job_metrics(["report"]).unwrap().contains("quorlock_job_missed_ticks{"));
+    for attempt in [2, 3] {
+        let (run, lease) = start(&job.again(), 5);
+        assert_eq!((run.tick(), run.last_tick(), run.attempt()), (minute(5), Some(minute(4)), attempt));
+        run.succeed(&lease).unwrap();
+    }
+    let page = client(server.url()).job_metrics(["report"]).unwrap();
+    assert!(page.contains("quorlock_job_due_tick_timestamp_seconds{name=\"report\"} 1750000380\n"), "{page}");
+}

@@ -3,7 +3,7 @@
 use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::registration::Holder;
-use crate::backend::reply::{LockState, Response, Waiters};
+use crate::backend::reply::{LockState, Response, Scanned, Waiters};
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::lease::client_state::ClientState;
 use crate::primitives::admin::inspect::{LockInfo, Registrations, read_replies};
@@ -112,8 +112,25 @@ pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
 
 /// Like [`names`], but also returns the keys that it has found.
 pub(super) async fn scan(client: &ClientState, prefix: &str) -> Result<(Names, BTreeSet<String>)> {
+    let settings = &client.settings;
+    let scans = scan_servers(client, "locks", |backend| backend.scan(settings.prefix.clone())).await?;
+    let found = scans.iter().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_from_key(key, settings));
+    let names: BTreeSet<_> = found.filter(|name| name.starts_with(prefix)).collect();
+    let names = Names {
+        names: names.into_iter().map(str::to_owned).collect(),
+        commands: scans.iter().map(|scan| scan.commands).sum(),
+    };
+    Ok((names, scans.into_iter().flat_map(|scan| scan.keys).collect()))
+}
+
+/// Sends a scan to all servers, and returns the replies if a majority has replied. `what` names the items in the error.
+pub(in crate::primitives) async fn scan_servers(
+    client: &ClientState,
+    what: &str,
+    send: impl Fn(&dyn Backend) -> Response<Scanned>,
+) -> Result<Vec<Scanned>> {
     let (started, backends, settings) = (client.clock.now(), &client.backends, &client.settings);
-    let scans = join_all(backends.iter().map(|backend| backend.scan(settings.prefix.clone()))).await;
+    let scans = join_all(backends.iter().map(|backend| send(&**backend)).collect::<Vec<_>>()).await;
     if scans.iter().flatten().count() < majority(backends.len()) {
         let errors = || backends.iter().zip(&scans).filter_map(|(backend, scan)| Some((backend, scan.as_ref().err()?)));
         let refused = errors().all(|(_, error)| error.permanent);
@@ -127,14 +144,8 @@ pub(super) async fn scan(client: &ClientState, prefix: &str) -> Result<(Names, B
             [_] => crate::error::summary::describe_servers(kind, &reports),
             _ => format!("no quorum: {} of {} servers usable", backends.len() - reports.len(), backends.len()),
         };
-        let error = Error::new(kind, format!("cannot list the locks: {reason}")).with_servers(reports);
+        let error = Error::new(kind, format!("cannot list the {what}: {reason}")).with_servers(reports);
         return Err(error.with_attempts(1, client.clock.now().since(started)));
     }
-    let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_from_key(key, settings));
-    let names: BTreeSet<_> = found.filter(|name| name.starts_with(prefix)).collect();
-    let names = Names {
-        names: names.into_iter().map(str::to_owned).collect(),
-        commands: scans.iter().flatten().map(|scan| scan.commands).sum(),
-    };
-    Ok((names, scans.into_iter().flatten().flat_map(|scan| scan.keys).collect()))
+    Ok(scans.into_iter().flatten().collect())
 }

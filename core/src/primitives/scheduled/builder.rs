@@ -23,6 +23,7 @@ pub struct ScheduledJobBuilder {
     every: Option<Duration>,
     cron: Option<String>,
     tz: Option<String>,
+    crontab_zone: Option<String>,
     lock: LockOptions,
     policy: Policy,
 }
@@ -30,7 +31,7 @@ pub struct ScheduledJobBuilder {
 impl ScheduledJobBuilder {
     pub(crate) fn new(handle: ClientHandle, name: String) -> ScheduledJobBuilder {
         let (lock, policy) = (LockOptions::default(), Policy::default());
-        ScheduledJobBuilder { handle, name, every: None, cron: None, tz: None, lock, policy }
+        ScheduledJobBuilder { handle, name, every: None, cron: None, tz: None, crontab_zone: None, lock, policy }
     }
 
     /// Sets the ticks to the multiples of `period` since 1970, in UTC.
@@ -39,7 +40,8 @@ impl ScheduledJobBuilder {
         self
     }
 
-    /// Sets the ticks to those of a cron expression: five fields, six with the second first, or a name such as `@daily`.
+    /// Sets the ticks to those of a cron expression: five fields, six with the second first, or a name such as `@daily` or `@every 1h`.
+    /// It may start with `CRON_TZ=` and a time zone.
     pub fn cron<'a>(mut self, expression: impl Into<Option<&'a str>>) -> Self {
         self.cron = expression.into().map(str::to_owned);
         self
@@ -48,6 +50,13 @@ impl ScheduledJobBuilder {
     /// Sets the time zone of the cron expression, by its IANA name. Defaults to the machine's.
     pub fn tz<'a>(mut self, zone: impl Into<Option<&'a str>>) -> Self {
         self.tz = zone.into().map(str::to_owned);
+        self
+    }
+
+    /// For the command line: sets the value of the variable `CRON_TZ`, which replaces the machine's zone as the default.
+    #[doc(hidden)]
+    pub fn crontab_zone(mut self, zone: Option<String>) -> Self {
+        self.crontab_zone = zone;
         self
     }
 
@@ -101,7 +110,7 @@ impl ScheduledJobBuilder {
                 return Err(Error::invalid("tz", format_args!("{tz:?}"), "applies only to a cron expression"));
             }
             (Some(period), None, None) => Some(Schedule::every(period)?),
-            (None, Some(cron), tz) => Some(Schedule::cron(cron, tz.as_deref())?),
+            (None, Some(cron), tz) => Some(Schedule::cron(cron, tz.as_deref(), self.crontab_zone.as_deref())?),
             (None, None, None) => None,
         };
         check_duration("retry_after", self.policy.retry_after)?;

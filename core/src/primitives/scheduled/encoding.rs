@@ -5,18 +5,24 @@
 //! success TICK ATTEMPT FENCE STARTED DURATION OUTCOME EXIT_STATUS ERROR_TYPE CLIENT HOST
 //! attempt …the same…
 //! open TICK COUNT FAILED_AT
+//! success-schedule ZONE EXPRESSION
+//! attempt-schedule ZONE EXPRESSION
+//! previous TICK
 //! ```
 //!
 //! `-` stands for a missing value. A line that starts with another word is from a later version, and is ignored.
+//! Earlier versions therefore drop the last three lines when they write.
 
-use super::record::RunOutcome;
+use super::record::{RunOutcome, StoredSchedule};
 use super::state::{Attempts, Run, State};
 use std::str::FromStr;
 
 pub(super) fn encode(state: &State) -> String {
     let mut text = format!("{} {}\n", state.version.0, state.version.1);
     for (kind, run) in [("success", &state.success), ("attempt", &state.attempt)] {
-        let Some(Run { tick, attempt, fence, started, duration, outcome, exit_status, error_type, client, host }) = run
+        let Some(Run {
+            tick, attempt, fence, started, duration, outcome, exit_status, error_type, client, host, ..
+        }) = run
         else {
             continue;
         };
@@ -28,6 +34,14 @@ pub(super) fn encode(state: &State) -> String {
     }
     for (tick, Attempts { count, failed_at }) in &state.open {
         text += &format!("open {tick} {count} {}\n", or_dash(failed_at));
+    }
+    for (kind, run) in [("success", &state.success), ("attempt", &state.attempt)] {
+        if let Some(StoredSchedule { expression, zone }) = run.as_ref().and_then(|run| run.schedule.as_ref()) {
+            text += &format!("{kind}-schedule {} {expression}\n", or_dash(zone));
+        }
+    }
+    if let Some(previous) = &state.previous {
+        text += &format!("previous {}\n", or_dash(previous));
     }
     text
 }
@@ -52,10 +66,19 @@ pub(super) fn parse(text: &str) -> Option<State> {
                 let attempts = Attempts { count: count.parse().ok()?, failed_at: optional(failed_at)? };
                 state.open.insert(tick.parse().ok()?, attempts);
             }
+            ("success-schedule", _) => add_schedule(&mut state.success, fields),
+            ("attempt-schedule", _) => add_schedule(&mut state.attempt, fields),
+            ("previous", [tick, ..]) => state.previous = optional(tick),
             _ => {}
         }
     }
     Some(state)
+}
+
+fn add_schedule(run: &mut Option<Run>, fields: &str) {
+    if let (Some(run), Some((zone, expression))) = (run, fields.split_once(' ')) {
+        run.schedule = Some(StoredSchedule { expression: expression.to_owned(), zone: optional(zone).flatten() });
+    }
 }
 
 fn parse_run(fields: &[&str]) -> Option<Run> {
@@ -73,6 +96,7 @@ fn parse_run(fields: &[&str]) -> Option<Run> {
         error_type: optional(error_type)?,
         client: (*client).to_owned(),
         host: (*host).to_owned(),
+        schedule: None,
     })
 }
 
@@ -97,6 +121,18 @@ mod tests {
         let (success, attempt) = (state.success.unwrap(), state.attempt.unwrap());
         assert_eq!((success.tick, success.duration, &*success.host), (1798444020000, Some(1500), "web 1"));
         assert_eq!((attempt.attempt, attempt.exit_status, attempt.error_type), (2, Some(-3), Some("OSError".into())));
+    }
+
+    #[test]
+    fn schedules_and_the_previous_success_are_lines_of_their_own() {
+        for (line, previous) in [("previous 1798443960000", Some(1798443960000)), ("previous -", None)] {
+            let text =
+                format!("{STORED}success-schedule Europe/Berlin 0 3 * * *\nattempt-schedule - @every 1m\n{line}\n");
+            let state = parse(&text).unwrap();
+            assert_eq!((encode(&state), state.previous), (text, Some(previous)));
+            let schedules = [state.success, state.attempt].map(|run| run.unwrap().schedule.unwrap().to_string());
+            assert_eq!(schedules, ["0 3 * * * in Europe/Berlin", "@every 1m"]);
+        }
     }
 
     #[test]

@@ -4,13 +4,15 @@ use super::record::JobRecord;
 use super::run::{JobFailure, JobRun, Scheduled};
 use super::schedule::{self, Schedule};
 use super::start::{Policy, Start};
-use super::storage::{self, Storage};
+use super::storage::{self, Forgotten, Storage};
+use super::suspicion::Firing;
 use crate::error::{Error, Result};
 use crate::lease::{client_state::ClientState, handle::Lease};
 use crate::options::Wait;
 use crate::primitives::lock::Lock;
 use crate::runtime::body::check_output;
 use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::events;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -55,6 +57,21 @@ impl ScheduledJob {
     #[must_use]
     pub fn at(&self, time: SystemTime) -> ScheduledJob {
         ScheduledJob { time: Some(time), ..self.clone() }
+    }
+
+    /// Returns the job for a run by hand, which runs its tick even if that has succeeded.
+    ///
+    /// The run holds the job's lock and is recorded like any other, but never lowers the last successful tick. It ignores `max_attempts`
+    /// and `retry_after`, and waits for any running tick, so its only skip is [`Busy`](crate::SkipReason::Busy). Do not call it from a
+    /// scheduler, because every machine would run the tick.
+    #[must_use]
+    pub fn again(&self) -> ScheduledJob {
+        ScheduledJob { policy: Policy::repeat(), ..self.clone() }
+    }
+
+    /// Returns the job with a grace period before it skips for an overlap. See [`Policy::outwaits_dying_run`].
+    pub(in crate::primitives) fn outwaiting_dying_run(&self) -> ScheduledJob {
+        ScheduledJob { policy: Policy { outwaits_dying_run: true, ..self.policy }, ..self.clone() }
     }
 
     /// Makes the job part of the work that holds `lease`, so that a closing client admits it. See [`Lock::within`].
@@ -115,7 +132,8 @@ impl ScheduledJob {
         &self,
         prepare: impl Fn(Wait) -> BoxFuture<'static, Result<()>> + Send + Sync + 'static,
     ) -> Result<Scheduled<(JobRun, Lease)>> {
-        let (tick, lock, storage, policy) = (self.tick()?, self.lock.clone(), self.storage.clone(), self.policy);
+        let ((tick, firing), lock, storage, policy) =
+            (self.tick()?, self.lock.clone(), self.storage.clone(), self.policy);
         self.lock.refuse_reentry()?;
         let start = |client: Arc<ClientState>| {
             // Start watching for interrupts now, so that one during the first read also cancels the wait.
@@ -123,7 +141,18 @@ impl ScheduledJob {
             async move {
                 let (_, settings) = lock.resolve()?;
                 let retry = client.retry_for(settings.caller, settings.wait, settings.ttl);
-                let start = Start { client: &client, lock, storage, policy, tick, retry, since: since.clone() };
+                let grace_ends = policy.end_of_grace(settings.ttl, &retry, firing.as_ref(), tick);
+                let start = Start {
+                    client: &client,
+                    lock,
+                    storage,
+                    policy,
+                    tick,
+                    firing,
+                    grace_ends,
+                    retry,
+                    since: since.clone(),
+                };
                 // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
                 client.cancellable(&since, client.count_failure(Box::pin(start.run(prepare)))).await
             }
@@ -131,15 +160,16 @@ impl ScheduledJob {
         self.lock.handle.run(self.name(), start).await
     }
 
-    fn tick(&self) -> Result<u64> {
-        let time = self.time.map(schedule::checked_ms).transpose()?;
-        let Some(schedule) = &self.schedule else {
-            return time.ok_or_else(|| Error::invalid("tick", "none", "is required for a job without every or cron"));
+    fn tick(&self) -> Result<(u64, Option<Firing>)> {
+        let time = self.time.map(|time| schedule::checked_ms("tick", time)).transpose()?;
+        let Some(schedule) = self.schedule.clone() else {
+            let missing = || Error::invalid("tick", "none", "is required for a job without every or cron");
+            return Ok((time.ok_or_else(missing)?, None));
         };
+        schedule.warn_if_misleading();
         let time = time.unwrap_or_else(|| SystemClock.wall_us() / 1000);
-        schedule
-            .tick_at(time)
-            .ok_or_else(|| Error::invalid("tick", schedule::format_time(time), "is before the first tick"))
+        let too_early = || Error::invalid("tick", schedule::format_time(time), "is before the first tick");
+        Ok((schedule.tick_at(time).ok_or_else(too_early)?, Some(Firing { schedule, time })))
     }
 
     /// Returns the job's record. See [`Client::job_record`](crate::Client::job_record).
@@ -148,6 +178,7 @@ impl ScheduledJob {
     }
 
     /// Clears the job's record, so that any tick can run again. It acquires the job's lock for that, so it waits for a running job.
+    /// It logs at info level whether there was a record.
     ///
     /// # Errors
     /// As for [`Lock::acquire`], and Lost if the lease ended before the record was cleared.
@@ -155,6 +186,17 @@ impl ScheduledJob {
     /// # Cancel safety
     /// If the future is dropped, the record may or may not have been cleared.
     pub async fn forget(&self) -> Result<()> {
+        let name = self.name();
+        match self.clear_record().await? {
+            Forgotten::Record(record) if record.last_attempt.is_none() => {
+                events::info!(name, "nothing to forget: the scheduled job has no record");
+            }
+            _ => events::info!(name, "cleared the record of a scheduled job"),
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn clear_record(&self) -> Result<Forgotten> {
         self.lock.refuse_reentry()?;
         let (lease, storage) = (self.lock.acquire().await?, self.storage.clone());
         let reset = |_| async move {

@@ -8,19 +8,29 @@
 
 mod builder;
 mod encoding;
+mod expression;
 mod job;
+mod listing;
 mod metrics;
+mod preview;
+mod progress;
 mod record;
 mod run;
 mod schedule;
 mod start;
 mod state;
 mod storage;
+mod suspicion;
+mod zone;
 
 pub use builder::ScheduledJobBuilder;
 pub use job::ScheduledJob;
-pub(crate) use metrics::prometheus;
-pub use record::{JobRecord, RunOutcome, RunRecord};
+pub(crate) use listing::list;
+pub(crate) use metrics::{gauges, prometheus};
+pub use preview::TickPreview;
+pub use progress::JobProgress;
+pub use record::{JobRecord, RunOutcome, RunRecord, StoredSchedule};
 pub use run::{JobFailure, JobRun, Scheduled, Skip, SkipReason};
 pub use start::Overlap;
+pub use storage::Forgotten;
 pub(crate) use storage::read_record;

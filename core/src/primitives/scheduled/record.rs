@@ -1,5 +1,6 @@
 //! The record of a scheduled job, as its callers see it.
 
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 /// The last success and the last attempt of a [scheduled job](crate::ScheduledJob).
@@ -12,6 +13,27 @@ pub struct JobRecord {
     pub last_attempt: Option<RunRecord>,
     /// When the record was read, by the server's clock.
     pub read_at: SystemTime,
+    /// The schedule of the last attempt.
+    pub(crate) schedule: Option<StoredSchedule>,
+    /// All ticks after this time have yet to succeed. It is in milliseconds since 1970.
+    pub(super) pending_after: u64,
+}
+
+/// A job's schedule, as its record has it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredSchedule {
+    /// The cron expression, or `@every` and a period.
+    pub expression: String,
+    /// The time zone's name. `None` for a period, or if the writer's zone has no name.
+    pub zone: Option<String>,
+}
+
+impl fmt::Display for StoredSchedule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.expression)?;
+        self.zone.iter().try_for_each(|zone| write!(f, " in {zone}"))
+    }
 }
 
 impl JobRecord {

@@ -2,7 +2,7 @@
 
 use super::encoding;
 use super::record::{JobRecord, RunOutcome};
-use super::schedule::{format_time, to_time};
+use super::schedule::{format_time, to_ms, to_time};
 use super::state::State;
 use super::storage::Storage;
 use crate::error::{Error, Result};
@@ -79,8 +79,7 @@ crate::error::display_name!(SkipReason);
 
 impl fmt::Display for Skip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let time =
-            |time: SystemTime| format_time(time.duration_since(to_time(0)).unwrap_or_default().as_millis() as u64);
+        let time = |time| format_time(to_ms(time));
         write!(f, "skipped tick {}: ", time(self.tick))?;
         let running = self.record.last_attempt.as_ref().filter(|run| run.outcome == RunOutcome::Running);
         match (self.reason, &self.record.last_success, running) {
@@ -113,6 +112,7 @@ pub struct JobRun {
     /// The state that this run has stored.
     pub(super) state: State,
     pub(super) tick: u64,
+    pub(super) last_tick: Option<u64>,
     pub(super) attempt: u32,
     pub(super) fence: u64,
     /// The start, by the server's clock and by the local one.
@@ -126,8 +126,10 @@ impl JobRun {
     }
 
     /// Returns the last tick that has succeeded, so that the run can catch up on those in between. `None` if there is none.
+    ///
+    /// For a [repeat](crate::ScheduledJob::again), it is the last success before the repeated tick.
     pub fn last_tick(&self) -> Option<SystemTime> {
-        self.state.success.as_ref().map(|run| to_time(run.tick))
+        self.last_tick.map(to_time)
     }
 
     /// Returns which attempt at this tick it is, from 1.

@@ -3,8 +3,9 @@
 use super::record::RunOutcome;
 use super::run::{JobRun, Scheduled, Skip, SkipReason};
 use super::schedule::{format_time, to_time};
-use super::state::Run;
+use super::state::{Run, State};
 use super::storage::{ReadFrom, Snapshot, Storage, next_version};
+use super::suspicion::Firing;
 use crate::backend::registration::host_name;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_state::ClientState;
@@ -18,12 +19,14 @@ use futures_util::future::BoxFuture;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 /// How far a tick may be ahead of the server's clock. Its success makes all other machines skip their ticks for that long.
 const MAX_AHEAD_MS: u64 = 60_000;
 /// How often a waiter checks which tick the lock's holder runs, until it is its own.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long after its TTL a lock may still exist. etcd removes expired leases periodically, and ZooKeeper waits for the session to expire.
+const MAX_EXPIRY_DELAY: Duration = Duration::from_secs(3);
 /// How often a call that waits for `retry_after` checks whether a later tick has started.
 const DELAY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -56,6 +59,27 @@ pub(super) struct Policy {
     pub overlap: Overlap,
     pub max_attempts: Option<u32>,
     pub retry_after: Duration,
+    /// Whether a tick that has succeeded runs again.
+    pub repeats: bool,
+    /// Whether a call waits for up to one TTL before it skips for an overlap. The other run may have crashed, or be shutting down.
+    pub outwaits_dying_run: bool,
+}
+
+impl Policy {
+    /// The policy of a run by hand, which only a held lock can keep from starting.
+    pub(super) fn repeat() -> Policy {
+        Policy { overlap: Overlap::Wait, repeats: true, ..Policy::default() }
+    }
+
+    /// Returns until when a call that starts now does not skip for an overlap.
+    pub(super) fn end_of_grace(&self, ttl: Duration, retry: &Retry, firing: Option<&Firing>, tick: u64) -> Instant {
+        if !self.outwaits_dying_run {
+            return Instant::now();
+        }
+        // With a longer wait, the calls of several ticks would pile up.
+        let limit = firing.map_or(ttl, |firing| Duration::from_millis(firing.schedule.time_to_next(tick) / 2));
+        Instant::now() + ttl.min(limit).min(retry.time_left())
+    }
 }
 
 /// Why a tick cannot start now.
@@ -72,6 +96,10 @@ pub(super) struct Start<'a> {
     pub storage: Storage,
     pub policy: Policy,
     pub tick: u64,
+    /// `None` for a job without a schedule.
+    pub firing: Option<Firing>,
+    /// See [`Policy::end_of_grace`].
+    pub grace_ends: Instant,
     pub retry: Retry<'a>,
     pub since: InterruptMark,
 }
@@ -112,7 +140,7 @@ impl Start<'_> {
         if !snapshot.state.is_done(self.tick) && self.overlaps(&snapshot) {
             snapshot = self.retry.run(|| self.storage.detect_loss(self.client, snapshot.clone())).await?;
         }
-        if let Some(obstacle) = self.obstacle(&snapshot) {
+        if let Some(obstacle) = self.obstacle_to_waiting(&snapshot) {
             return Ok(Err((obstacle, snapshot)));
         }
         // Even holding the lock briefly would make the callers that do not wait skip their ticks.
@@ -175,13 +203,34 @@ impl Start<'_> {
 
         let (tick, fence, mut state, now) = (self.tick, lease.fence(), snapshot.state, self.client.clock.now());
         let started = snapshot.now + now.since(read_at).as_millis() as u64;
-        let attempt = state.attempts(tick).count.saturating_add(1);
+        let (attempt, last_tick) = (state.next_attempt(tick), self.last_tick(&state));
+        // A run by hand may have another environment, so it keeps the stored schedule.
+        let kept = state.attempt.as_ref().filter(|_| self.policy.repeats).and_then(|run| run.schedule.clone());
+        let schedule = kept.or_else(|| Some(self.firing.as_ref()?.schedule.to_stored()));
         let (client, host, outcome) = (self.client.uuid.simple().to_string(), host_name(), RunOutcome::Running);
         let (duration, exit_status, error_type) = (None, None, None);
-        state.start(Run { tick, attempt, fence, started, duration, outcome, exit_status, error_type, client, host });
+        state.start(Run {
+            tick,
+            attempt,
+            fence,
+            started,
+            duration,
+            outcome,
+            exit_status,
+            error_type,
+            client,
+            host,
+            schedule,
+        });
         self.retry.run(|| self.storage.write(lease, &state)).await?;
         let (name, storage) = (self.lock.name().to_owned(), self.storage.clone());
-        Ok(Ok(JobRun { name, storage, state, tick, attempt, fence, started: (started, now) }))
+        Ok(Ok(JobRun { name, storage, state, tick, last_tick, attempt, fence, started: (started, now) }))
+    }
+
+    /// Returns the last successful tick before this one. If the record does not go back that far, the schedule's previous tick stands in
+    /// for it, because `None` tells the run to process all history.
+    fn last_tick(&self, state: &State) -> Option<u64> {
+        state.success_before(self.tick).unwrap_or_else(|| self.firing.as_ref()?.schedule.latest(self.tick - 1))
     }
 
     async fn read(&self, read_from: ReadFrom) -> Result<Snapshot> {
@@ -193,13 +242,20 @@ impl Start<'_> {
         self.policy.overlap == Overlap::Skip && snapshot.state.running().is_some_and(|run| run.tick != self.tick)
     }
 
+    /// Like [`Start::obstacle`], but an overlap counts only after the grace period.
+    fn obstacle_to_waiting(&self, snapshot: &Snapshot) -> Option<Obstacle> {
+        let in_grace = Instant::now() < self.grace_ends;
+        self.obstacle(snapshot)
+            .filter(|obstacle| !(in_grace && matches!(obstacle, Obstacle::Skip(SkipReason::Overlap))))
+    }
+
     fn obstacle(&self, snapshot: &Snapshot) -> Option<Obstacle> {
         let Snapshot { state, now } = snapshot;
         let attempts = state.attempts(self.tick);
         // While the last attempt is running, it may yet succeed.
         let is_exhausted =
             |max| attempts.count >= max && attempts.failed_at.is_some() || state.may_have_dropped(self.tick);
-        if state.is_done(self.tick) {
+        if state.is_done(self.tick) && !self.policy.repeats {
             Some(Obstacle::Skip(SkipReason::Done))
         } else if self.policy.max_attempts.is_some_and(is_exhausted) {
             Some(Obstacle::Skip(SkipReason::MaxAttempts))
@@ -226,13 +282,16 @@ impl Start<'_> {
         let timeout = ttl + self.client.settings.claim_window + POLL_INTERVAL;
         let (mut last_seen, mut changed_at) = (None, Instant::now());
         loop {
-            sleep(POLL_INTERVAL).await;
+            let (now, next_poll) = (Instant::now(), Instant::now() + POLL_INTERVAL);
+            sleep_until(if now < self.grace_ends { next_poll.min(self.grace_ends) } else { next_poll }).await;
             let Ok(snapshot) = self.storage.observe(self.client, ReadFrom::Majority).await else { continue };
             if runs_this_tick(&snapshot) {
                 return std::future::pending().await;
             }
-            if let Some(obstacle @ Obstacle::Skip(_)) = self.obstacle(&snapshot) {
-                return (obstacle, snapshot);
+            match self.obstacle_to_waiting(&snapshot) {
+                Some(Obstacle::Skip(SkipReason::Overlap)) if self.awaits_expiry(ttl).await => {}
+                Some(obstacle @ Obstacle::Skip(_)) => return (obstacle, snapshot),
+                _ => {}
             }
             // Without a holder, it is an outage that keeps the lock from being granted, and the acquire reports that.
             let holder = self.storage.holder(self.client).await.ok().flatten();
@@ -243,6 +302,13 @@ impl Start<'_> {
                 return (Obstacle::Skip(SkipReason::Overlap), snapshot);
             }
         }
+    }
+
+    /// Whether the grace period has only just ended, and the holder has stopped renewing its lock.
+    async fn awaits_expiry(&self, ttl: Duration) -> bool {
+        self.policy.outwaits_dying_run
+            && Instant::now() < self.grace_ends + MAX_EXPIRY_DELAY
+            && self.storage.time_to_expiry(self.client).await.is_ok_and(|left| left < ttl / 2)
     }
 
     /// Finds out why the lock was held until the wait expired.
@@ -262,6 +328,9 @@ impl Start<'_> {
                 tick = format_time(success),
                 "the job's last success is in the future, so all ticks until then are skipped: check the clocks, and call forget"
             );
+        }
+        if let Some(firing) = &self.firing {
+            firing.check_skip(name, self.tick, reason, &snapshot.state, &self.client.counters.suspicious_skips);
         }
         events::info!(name, reason = reason.name(), cause = %skip, "skipping a tick of a scheduled job");
         Scheduled::Skipped(Box::new(skip))

@@ -1,6 +1,6 @@
 //! The stored state of a scheduled job, and how each run changes it. Times are milliseconds since 1970.
 
-use super::record::{JobRecord, RunOutcome, RunRecord};
+use super::record::{JobRecord, RunOutcome, RunRecord, StoredSchedule};
 use super::schedule::to_time;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,6 +14,8 @@ pub(super) struct State {
     pub version: (u64, u64),
     pub success: Option<Run>,
     pub attempt: Option<Run>,
+    /// The last successful tick when the tick of `success` first ran. The outer `None` means unknown: an earlier version has written last.
+    pub previous: Option<Option<u64>>,
     /// The ticks after the last success that have been attempted. Machines whose clocks differ may take turns with several.
     pub open: BTreeMap<u64, Attempts>,
 }
@@ -31,6 +33,7 @@ pub(super) struct Run {
     /// The ID of its client, which shows whether the lock's holder is still this run.
     pub client: String,
     pub host: String,
+    pub schedule: Option<StoredSchedule>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -55,6 +58,18 @@ impl State {
         self.open.get(&tick).copied().unwrap_or_default()
     }
 
+    /// Returns the number of the next attempt at this tick. A repeat of the last success continues its count.
+    pub(super) fn next_attempt(&self, tick: u64) -> u32 {
+        let repeated = self.success.as_ref().filter(|run| run.tick == tick).map_or(0, |run| run.attempt);
+        self.attempts(tick).count.max(repeated).saturating_add(1)
+    }
+
+    /// Returns the last successful tick before this one. The outer `None` means that the record does not go back that far.
+    pub(super) fn success_before(&self, tick: u64) -> Option<Option<u64>> {
+        let latest = self.success.as_ref().map(|run| run.tick);
+        [Some(latest), self.previous].into_iter().flatten().find(|success| *success < Some(tick))
+    }
+
     /// Whether this tick is so old that its count may have made room for those of later ticks.
     pub(super) fn may_have_dropped(&self, tick: u64) -> bool {
         self.open.len() >= MAX_OPEN_TICKS && self.open.keys().all(|open| tick < *open)
@@ -75,7 +90,14 @@ impl State {
         run.duration = (outcome != RunOutcome::Lost).then(|| now.saturating_sub(run.started));
         if outcome == RunOutcome::Succeeded {
             self.open.retain(|tick, _| *tick > run.tick);
-            self.success = Some(run.clone());
+            let latest = self.success.as_ref().map(|success| success.tick);
+            if latest < Some(run.tick) {
+                self.previous = Some(latest);
+            }
+            // A repeat of an older tick must not let the later ones run again.
+            if latest <= Some(run.tick) {
+                self.success = Some(run.clone());
+            }
         } else if let Some(attempts) = self.open.get_mut(&run.tick) {
             attempts.failed_at = Some(now);
         }
@@ -93,10 +115,14 @@ impl State {
             exit_status: run.exit_status,
             error_type: run.error_type.clone(),
         };
+        let first_attempted = self.open.keys().next().or(self.attempt.as_ref().map(|run| &run.tick));
+        let before_first_attempt = first_attempted.map_or(0, |tick| tick.saturating_sub(1));
         JobRecord {
             last_success: self.success.as_ref().map(convert),
             last_attempt: self.attempt.as_ref().map(convert),
             read_at: to_time(now),
+            schedule: self.attempt.as_ref().and_then(|run| run.schedule.clone()),
+            pending_after: self.success.as_ref().map_or(before_first_attempt, |run| run.tick),
         }
     }
 }
@@ -106,7 +132,7 @@ mod tests {
     use super::*;
 
     fn attempt(state: &mut State, tick: u64, outcome: RunOutcome) {
-        let (attempt, client, host) = (state.attempts(tick).count + 1, String::new(), String::new());
+        let (attempt, client, host) = (state.next_attempt(tick), String::new(), String::new());
         let (duration, exit_status, error_type) = (None, None, None);
         state.start(Run {
             tick,
@@ -119,6 +145,7 @@ mod tests {
             error_type,
             client,
             host,
+            schedule: None,
         });
         state.end(outcome, 7);
     }
@@ -130,6 +157,23 @@ mod tests {
         attempt(&mut state, 20, RunOutcome::Succeeded);
         assert_eq!(state.open, [(30, Attempts { count: 2, failed_at: Some(7) })].into());
         assert_eq!([10, 20, 21].map(|tick| state.is_done(tick)), [true, true, false]);
+    }
+
+    #[test]
+    fn a_repeat_keeps_the_history_whatever_its_outcome() {
+        let mut state = State::default();
+        attempt(&mut state, 10, RunOutcome::Succeeded);
+        assert_eq!(state.success_before(10), Some(None));
+        attempt(&mut state, 30, RunOutcome::Succeeded);
+        for tick in [30, 20, 5] {
+            for outcome in [RunOutcome::Failed, RunOutcome::Lost, RunOutcome::Succeeded] {
+                attempt(&mut state, tick, outcome);
+                assert_eq!(state.success.as_ref().unwrap().tick, 30);
+                let before = [40, 30, 20, 10].map(|tick| state.success_before(tick));
+                assert_eq!(before, [Some(Some(30)), Some(Some(10)), Some(Some(10)), None]);
+            }
+        }
+        assert_eq!(state.success.unwrap().attempt, 4);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::options::ClientSettings;
-use crate::primitives::admin::inspect::holder_id;
+use crate::primitives::admin::inspect::{holder_id, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::Verdict;
 use futures_util::future::join_all;
@@ -25,6 +25,18 @@ use std::time::Duration;
 
 /// How long the state outlives the last run. It covers a yearly job.
 const RETENTION: Duration = Duration::from_secs(400 * 24 * 3600);
+/// It is reserved, so no other name has a key that ends in it.
+pub(super) const RECORD_SUFFIX: &str = "result:result";
+
+/// What `forget` has cleared.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub enum Forgotten {
+    /// This record, which is empty if the job has never started.
+    Record(Box<JobRecord>),
+    /// A value that was not a record.
+    Damaged,
+}
 
 /// Where a job's state is stored.
 #[derive(Debug, Clone)]
@@ -62,8 +74,7 @@ impl Snapshot {
 
 impl Storage {
     pub(super) fn new(name: &str, settings: &ClientSettings) -> Result<Storage> {
-        // The suffix is reserved, so no other name has this key.
-        Ok(Storage { lock: keys::for_lock(name, settings)?, key: keys::side_key(name, settings, "result:result")? })
+        Ok(Storage { lock: keys::for_lock(name, settings)?, key: keys::side_key(name, settings, RECORD_SUFFIX)? })
     }
 
     pub(super) async fn read(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Snapshot> {
@@ -96,6 +107,11 @@ impl Storage {
     /// Returns the ID of the client that holds the job's lock. It is empty for another library.
     pub(super) async fn holder(&self, client: &ClientState) -> Result<Option<String>> {
         holder_id(client, &self.lock).await
+    }
+
+    /// Returns how long the job's lock lasts unless it is renewed.
+    pub(super) async fn time_to_expiry(&self, client: &ClientState) -> Result<Duration> {
+        Ok(inspect(client, &self.lock).await?.0.remaining)
     }
 
     /// Returns the latest copy, and the time by most of the servers that have replied.
@@ -149,10 +165,12 @@ impl Storage {
     }
 
     /// Makes one attempt to replace the state by an empty one. A deletion could be undone by a server that missed it.
-    pub(super) async fn reset(&self, lease: &Lease) -> Result<()> {
-        let (stored, _) = self.read_text(&lease.first_lock().client, ReadFrom::All).await?;
+    pub(super) async fn reset(&self, lease: &Lease) -> Result<Forgotten> {
+        let (stored, now) = self.read_text(&lease.first_lock().client, ReadFrom::All).await?;
         let version = next_version(lease, stored.as_deref().and_then(encoding::version).unwrap_or_default()).await?;
-        self.write(lease, &State { version, ..State::default() }).await
+        self.write(lease, &State { version, ..State::default() }).await?;
+        let state = stored.map_or(Some(State::default()), |stored| encoding::parse(&stored));
+        Ok(state.map_or(Forgotten::Damaged, |state| Forgotten::Record(Box::new(state.to_record(now)))))
     }
 }
 

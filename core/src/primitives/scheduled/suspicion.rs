@@ -1,0 +1,55 @@
+//! Tells a skip that may be a mistake from the ordinary duplicate of another machine's call, and reports it.
+
+use super::record::StoredSchedule;
+use super::run::SkipReason;
+use super::schedule::{Schedule, format_duration, format_time};
+use super::state::State;
+use crate::runtime::events;
+use crate::stats::SuspiciousSkips;
+use std::sync::Arc;
+
+/// The schedule of a call, and the time by which it has selected its tick.
+pub(super) struct Firing {
+    pub schedule: Arc<Schedule>,
+    pub time: u64,
+}
+
+impl Firing {
+    /// Logs a warning and counts the skip, if it may be a mistake.
+    pub(super) fn check_skip(&self, name: &str, tick: u64, reason: SkipReason, state: &State, count: &SuspiciousSkips) {
+        let cause = match reason {
+            SkipReason::Done => state.success.as_ref(),
+            SkipReason::Overlap | SkipReason::Busy => state.running(),
+            // The tick has failed, which the record shows, and retries are late by nature.
+            SkipReason::RetryAfter | SkipReason::MaxAttempts => return,
+        };
+        let schedule = &self.schedule;
+        if let Some(other) = cause.and_then(|run| run.schedule.as_ref()).filter(|other| self.differs_from(other)) {
+            count.other_schedule.add(1);
+            events::warn!(
+                name,
+                tick = format_time(tick),
+                schedule = schedule.expression(),
+                zone = schedule.describe_zone(),
+                recorded = %other,
+                "skipped a call because of a run with another schedule: give each job its own name, and the same schedule and time zone on all machines"
+            );
+        } else if schedule.is_far_from_tick(self.time) {
+            count.far_from_tick.add(1);
+            events::warn!(
+                name,
+                tick = format_time(tick),
+                late_by = format_duration((self.time - tick) / 1000 * 1000),
+                schedule = schedule.expression(),
+                zone = schedule.describe_zone(),
+                "skipped a call that is far from its tick: check the schedule and the time zone, or use `again` for a run by hand"
+            );
+        }
+    }
+
+    /// Two spellings of one schedule do not differ. Neither does one that this version cannot read.
+    fn differs_from(&self, other: &StoredSchedule) -> bool {
+        *other != self.schedule.to_stored()
+            && Schedule::from_stored(other).is_some_and(|other| !other.has_same_ticks(&self.schedule, self.time))
+    }
+}
