@@ -1,8 +1,9 @@
 //! The subcommands for operators: `status`, `watch` and `break`.
 
 use crate::exit::{self, Failure, Outcome, warn};
+use crate::record::Checks;
 use crate::settings::Settings;
-use crate::{record, show};
+use crate::show;
 use quorlock::bridge::{self, block_on};
 use quorlock::{Client, ErrorKind, Status};
 use std::fmt::Display;
@@ -58,26 +59,26 @@ impl<'a> Lookup<'a> {
     }
 }
 
-pub(crate) fn status(settings: &Settings, name: &str, json: bool, max_age: Option<Duration>) -> Outcome {
+pub(crate) fn status(settings: &Settings, name: &str, json: bool, checks: &Checks) -> Outcome {
     let lookup = Lookup::new(settings, name)?;
     let (status, under_other_key) = lookup.find()?;
     let record = match block_on(lookup.client.job_record(name)) {
         // The lock is still worth showing. An ACL may allow only its own keys.
-        Err(error) if max_age.is_none() => {
+        Err(error) if !checks.any() => {
             warn(format_args!("warning: {error}"));
             None
         }
         record => Some(record?),
     };
     print(if json {
-        show::job_json(name, &status, record.as_ref())
+        show::job_json(name, &status, record.as_ref(), checks.grace)
     } else {
-        show::job(name, &status, record.as_ref())
+        show::job(name, &status, record.as_ref(), checks.grace)
     })?;
     if under_other_key {
         warn(lookup.other_key_hint());
     }
-    record.zip(max_age).map_or(Ok(0), |(record, max_age)| record::check_age(name, &record, max_age))
+    record.map_or(Ok(0), |record| checks.apply(name, &record))
 }
 
 pub(crate) fn metrics(settings: &Settings, name: &str) -> Outcome {

@@ -2,8 +2,10 @@
 
 use crate::escape;
 use crate::exit::{self, Failure};
+use crate::record::Checks;
 use crate::schedule::ScheduleArguments;
 use crate::settings::{ServerFlags, may_be_secret};
+use crate::ticks::TicksArguments;
 use crate::time::{count, time, ttl};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -22,7 +24,7 @@ const EXAMPLES: &str = "Examples:
 const RUN: &str = "Examples:
   quorlock run deploy --wait 10m -- ./deploy.sh
   quorlock run encode --permits 4 --wait forever -- ./encode.sh
-  0 3 * * * quorlock run report --schedule '0 3 * * *' --max-time 50m -- ./report.sh
+  0 3 * * * quorlock run report --schedule '0 3 * * *' --tz UTC --max-time 50m -- ./report.sh
 
 The lock is held until the command and its background processes have exited. The command gets QUORLOCK_NAME,
 QUORLOCK_FENCE (the fencing token) and the signals sent to quorlock. If the lease cannot be renewed, the command
@@ -36,7 +38,9 @@ Exit status: the command's own, or
 
 const STATUS: &str = "Examples:
   quorlock status backup
-  quorlock status backup --max-age 26h     has this scheduled job succeeded recently?
+  quorlock status backup --overdue         has this scheduled job missed a tick?
+  quorlock status backup --max-age 26h     has it succeeded recently?
+  quorlock status --jobs                   list all scheduled jobs
   quorlock status --prefix orders/ --json";
 
 const PING: &str = "Examples:
@@ -61,22 +65,7 @@ pub(crate) enum Command {
     Run(Box<RunArguments>),
     /// Show the holders and waiters of one lock, or of all locks
     #[command(after_help = STATUS)]
-    Status {
-        /// Name of the lock [default: all locks in use]
-        name: Option<String>,
-        /// List only names that start with this prefix
-        #[arg(long, conflicts_with = "name")]
-        prefix: Option<String>,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-        /// Exit with status 1 unless this scheduled job has succeeded within this time
-        #[arg(long, requires = "name", value_parser = time, value_name = "TIME", allow_hyphen_values = true)]
-        max_age: Option<Duration>,
-        /// Print the record of this scheduled job as Prometheus gauges
-        #[arg(long, requires = "name", conflicts_with_all = ["json", "max_age"])]
-        prometheus: bool,
-    },
+    Status(StatusArguments),
     /// Print each change of a lock, polling twice a second
     #[command(after_help = "Example:\n  quorlock watch leader")]
     Watch {
@@ -101,6 +90,9 @@ pub(crate) enum Command {
         /// Name of the job
         name: String,
     },
+    /// Print the next ticks of a cron expression. This needs no server
+    #[command(after_help = "Example:\n  quorlock ticks '0 3 * * mon-fri' --tz Europe/Berlin")]
+    Ticks(TicksArguments),
     /// Take a test lock on each server, and fail unless a majority can grant locks
     #[command(after_help = PING)]
     Ping(PingArguments),
@@ -111,6 +103,27 @@ pub(crate) enum Command {
         #[arg(ignore_case = true)]
         shell: clap_complete::Shell,
     },
+}
+
+#[derive(Args)]
+#[command(group = clap::ArgGroup::new("job").args(["name", "jobs"]))]
+pub(crate) struct StatusArguments {
+    /// Name of the lock [default: all locks in use]
+    pub name: Option<String>,
+    /// List all scheduled jobs that have a record, instead of the locks in use
+    #[arg(long)]
+    pub jobs: bool,
+    /// List only names that start with this prefix
+    #[arg(long, conflicts_with = "name")]
+    pub prefix: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub checks: Checks,
+    /// Print the record of the scheduled job as Prometheus gauges
+    #[arg(long, requires = "job", conflicts_with_all = ["json", "max_age", "overdue", "grace"])]
+    pub prometheus: bool,
 }
 
 #[derive(Args)]

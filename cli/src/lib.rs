@@ -8,6 +8,7 @@ mod escape;
 mod exit;
 #[cfg(unix)]
 mod inherited;
+mod jobs;
 mod log;
 mod ping;
 mod record;
@@ -17,6 +18,7 @@ mod settings;
 mod show;
 #[cfg(unix)]
 mod signals;
+mod ticks;
 mod time;
 
 use arguments::{Command, RunArguments};
@@ -65,16 +67,16 @@ fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) 
         let settings = || Settings::resolve(&flags).inspect(|settings| log::print_warnings(!settings.quiet));
         match command {
             Command::Run(job) => run(&settings()?, &job),
-            Command::Status { name: Some(name), prometheus: true, .. } => admin::metrics(&settings()?, &name),
-            Command::Status { name: Some(name), json, max_age, .. } => {
-                admin::status(&settings()?, &name, json, max_age)
-            }
-            Command::Status { name: None, prefix, json, .. } => {
-                admin::list(&settings()?, &prefix.unwrap_or_default(), json)
-            }
+            Command::Status(status) => match &status.name {
+                Some(name) if status.prometheus => admin::metrics(&settings()?, name),
+                Some(name) => admin::status(&settings()?, name, status.json, &status.checks),
+                None if status.jobs => jobs::list(&settings()?, &status),
+                None => admin::list(&settings()?, &status.prefix.unwrap_or_default(), status.json),
+            },
             Command::Watch { name, json } => admin::watch(&settings()?, &name, json),
             Command::Break { name, yes } => admin::break_lock(&settings()?, &name, yes),
-            Command::Forget { name } => record::forget(&settings()?, &name),
+            Command::Forget { name } => jobs::forget(&settings()?, &name),
+            Command::Ticks(arguments) => ticks::ticks(&arguments, settings::is_quiet(&flags)?),
             Command::Ping(arguments) => ping::ping(&settings()?, &arguments),
             Command::Completion { shell } => {
                 let mut script = Vec::new();

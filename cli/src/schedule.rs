@@ -24,7 +24,7 @@ pub(crate) struct ScheduleArguments {
     /// Time zone of --schedule, such as Europe/Berlin [default: CRON_TZ, or the machine's]
     #[arg(long, requires = "schedule", value_name = "ZONE")]
     tz: Option<String>,
-    /// What to do while another tick is running: skip or wait [default: skip]
+    /// What to do while another tick is running: skip (after waiting up to one --ttl for it to end) or wait [default: skip]
     #[arg(long, requires = "ticks", value_parser = overlap, value_name = "POLICY")]
     overlap: Option<Overlap>,
     /// Start a tick at most N times, on all machines together
@@ -33,6 +33,9 @@ pub(crate) struct ScheduleArguments {
     /// After a failure or crash, wait this long before another machine retries the tick
     #[arg(long, requires = "ticks", value_parser = time, value_name = "TIME", allow_hyphen_values = true)]
     retry_after: Option<Duration>,
+    /// Run the tick even if it has succeeded or used up its attempts. Use it by hand, and never in a crontab
+    #[arg(long, requires = "ticks")]
+    again: bool,
 }
 
 impl ScheduleArguments {
@@ -41,14 +44,17 @@ impl ScheduleArguments {
     }
 
     pub(crate) fn job(&self, client: &Client, name: &str, options: LockOptions) -> Result<ScheduledJob> {
-        // cronie reads the crontab in this zone, and passes the variable on.
-        let crontab_zone =
-            std::env::var("CRON_TZ").ok().filter(|zone| self.schedule.is_some() && !zone.trim().is_empty());
         let job = client.scheduled(name).lock_options(options).every(self.every).cron(self.schedule.as_deref());
-        let job = job.tz(self.tz.as_deref().or(crontab_zone.as_deref())).overlap(self.overlap);
+        let job = job.tz(self.tz.as_deref()).crontab_zone(crontab_zone()).overlap(self.overlap);
         let job = job.max_attempts(self.max_attempts).retry_after(self.retry_after).build()?;
+        let job = if self.again { job.again() } else { job };
         Ok(self.tick.map_or_else(|| job.clone(), |tick| job.at(tick)))
     }
+}
+
+/// cronie reads the crontab in this zone, and passes the variable on.
+pub(crate) fn crontab_zone() -> Option<String> {
+    std::env::var("CRON_TZ").ok().filter(|zone| !zone.trim().is_empty())
 }
 
 /// Reports a skipped tick. With `silently`, only a tick that has failed permanently is an error.

@@ -62,9 +62,13 @@ pub(crate) struct ServerFlags {
     /// Private key of the client certificate [env: QUORLOCK_CLIENT_KEY]
     #[arg(long, value_name = "PEM")]
     client_key: Option<String>,
-    /// Do not print warnings about the servers [env: QUORLOCK_QUIET]
+    /// Do not print warnings about the servers and schedules [env: QUORLOCK_QUIET]
     #[arg(long, short)]
     quiet: bool,
+}
+
+pub(crate) fn is_quiet(flags: &[ServerFlags]) -> Result<bool, Failure> {
+    Ok(flags.iter().any(|flags| flags.quiet) || boolean("QUORLOCK_QUIET")?)
 }
 
 #[derive(Clone)]
@@ -121,7 +125,7 @@ impl Settings {
             // The program that writes to a pipe may take longer than a login waits. The client reports any error.
             let _ = quorlock::bridge::read_text(path);
         }
-        let quiet = flags.iter().any(|flags| flags.quiet) || boolean("QUORLOCK_QUIET")?;
+        let quiet = is_quiet(flags)?;
         Ok(Settings { urls, options, quiet })
     }
 

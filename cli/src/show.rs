@@ -39,14 +39,14 @@ pub(crate) fn is_held(status: &Status) -> bool {
 }
 
 pub(crate) fn lock(name: &str, status: &Status) -> String {
-    job(name, status, None)
+    job(name, status, None, None)
 }
 
 /// Formats a lock, with the record of the scheduled job of its name.
-pub(crate) fn job(name: &str, status: &Status, record: Option<&JobRecord>) -> String {
+pub(crate) fn job(name: &str, status: &Status, record: Option<&JobRecord>, grace: Option<Duration>) -> String {
     let state = if is_held(status) { paint(YELLOW, "held") } else { paint(GREEN, "free") };
     let mut text = format!("{}: {state}", paint(BOLD, &escape::text(name)));
-    let mut row = |what: &str, value: String| text += &format!("\n  {what:<7} {value}");
+    let mut row = |what: &str, value: String| text += &format_row(what, &value);
     if let Some(by) = &status.lock.holder {
         row("by", holder(by));
         if let Some(since) = status.since {
@@ -67,19 +67,36 @@ pub(crate) fn job(name: &str, status: &Status, record: Option<&JobRecord>) -> St
     if let more @ 1.. = status.waiters.saturating_sub(status.queue.len() as u64) {
         row("waits", format!("and {more} more"));
     }
-    record.into_iter().flat_map(record::rows).for_each(|(what, value)| row(what, escape::text(&value)));
-    text
+    text + &record.map(|record| record_rows(record, grace)).unwrap_or_default()
+}
+
+/// Formats the record of a scheduled job without its lock.
+pub(crate) fn record(name: &str, record: &JobRecord, grace: Option<Duration>) -> String {
+    format!("{}:{}", paint(BOLD, &escape::text(name)), record_rows(record, grace))
+}
+
+fn record_rows(record: &JobRecord, grace: Option<Duration>) -> String {
+    record::rows(record, grace).iter().map(|(what, value)| format_row(what, &escape::text(value))).collect()
+}
+
+fn format_row(what: &str, value: &str) -> String {
+    format!("\n  {what:<7} {value}")
 }
 
 pub(crate) fn lock_json(name: &str, status: &Status) -> String {
     escape::json(&lock_value(name, status))
 }
 
-pub(crate) fn job_json(name: &str, status: &Status, record: Option<&JobRecord>) -> String {
+pub(crate) fn job_json(name: &str, status: &Status, record: Option<&JobRecord>, grace: Option<Duration>) -> String {
     let mut value = lock_value(name, status);
-    value["last_success"] = record.and_then(|it| it.last_success.as_ref()).map(record::run_json).into();
-    value["last_attempt"] = record.and_then(|it| it.last_attempt.as_ref()).map(record::run_json).into();
+    record::add_json(&mut value, record, grace);
     escape::json(&value)
+}
+
+pub(crate) fn record_value(name: &str, record: &JobRecord, grace: Option<Duration>) -> Value {
+    let mut value = json!({"name": name});
+    record::add_json(&mut value, Some(record), grace);
+    value
 }
 
 fn lock_value(name: &str, status: &Status) -> Value {

@@ -7,6 +7,7 @@ from datetime import datetime
 
 import pytest
 from programs import eventually
+from shared_fixtures import on_backends
 
 from .helpers import AWAIT_GO, with_builds
 
@@ -60,13 +61,61 @@ def test_a_waiting_machine_takes_over(run, cli, client, tmp_path, end):
 def test_a_tick_is_skipped_or_waits_while_another_runs(run, client, tmp_path):
     first = run(f"echo started; {AWAIT_GO}", FIRST)
     first.expect("started")
-    assert "tick 2026-05-01T03:00:00Z is still running on" in run("echo ran", SECOND).exits().err
-    assert repr(run("echo ran", SECOND, "--skip").exits()) == ""
+    assert "tick 2026-05-01T03:00:00Z is still running on" in run("echo ran", SECOND, "--ttl=1s").exits().err
+    assert repr(run("echo ran", SECOND, "--skip", "--wait=0").exits()) == ""
     run("echo ran", FIRST, "--wait=0").exits(75)
     waiting = run(PRINT_TICKS, THIRD, "--overlap=Wait")
     eventually(lambda: client.inspect("job").waiters)
     (tmp_path / "go").touch()
     assert waiting.exits().out == "2026-05-03T03:00:00Z,2026-05-01T03:00:00Z\n"
+
+
+@pytest.mark.parametrize("end", ["terminate", "kill"])
+def test_a_tick_runs_if_its_predecessor_is_dying(run, client, tmp_path, end):
+    old = run(f"trap '{AWAIT_GO}; exit 143' TERM; echo started; while :; do sleep 0.1; done", FIRST, "--ttl=3s")
+    old.expect("started")
+    getattr(old.process, end)()
+    new = run("echo ran", SECOND)
+    eventually(lambda: client.inspect("job").waiters or new.process.poll() is not None)
+    (tmp_path / "go").touch()
+    assert new.exits().out == "ran\n"
+
+
+@pytest.mark.parametrize(("variable", "source"), [("TZ", "the TZ variable"), ("CRON_TZ", "CRON_TZ")])
+def test_a_skip_far_from_its_tick_warns_and_names_the_zone(run, variable, source):
+    def call(time, *flags):
+        return run("echo ran", "--schedule=0 9-17 * * *", f"--tick=2026-05-01T{time}Z", *flags, **{variable: "America/Los_Angeles"}).exits()
+
+    assert repr(call("09:00:00")) == "ran\n"
+    warned = call("10:00:00", "--skip")
+    assert warned.out == "" and "warning: skipped a call that is far from its tick" in warned.err
+    assert f"tick=2026-05-01T00:00:00Z late_by=10h schedule=0 9-17 * * * zone=America/Los_Angeles (from {source})" in warned.err
+    assert repr(call("10:00:00", "--quiet")) == repr(call("00:05:00")) == ""
+
+
+def test_a_skip_for_a_success_with_another_schedule_warns(run):
+    run("true", "--schedule=0 3 * * *", "--tz=UTC", FIRST).exits()
+    warning = run("echo ran", "--schedule=0 3 * * fri", "--tz=UTC", FIRST).exits().err
+    assert "another schedule" in warning and "zone=UTC (from tz) recorded=0 3 * * * in UTC" in warning
+
+
+def test_again_repeats_a_tick_with_its_last_tick_and_keeps_the_schedule(run, cli):
+    run("true", "--schedule=0 3 * * *", "--tz=UTC", FIRST).exits()
+    first = run(PRINT_TICKS, "--schedule=0 3 * * *", "--tz=UTC", THIRD).exits().out
+    assert run(PRINT_TICKS, THIRD, "--again").exits().out == first
+    run("true", SECOND, "--again").exits()
+    assert (status(cli)["last_success"]["tick"], status(cli)["schedule"]) == ("2026-05-03T03:00:00Z", "0 3 * * *")
+
+
+def test_forget_says_what_it_has_cleared(run, cli, bed):
+    assert "nothing to forget" in cli("forget", "job").exits().err
+    run("false", FIRST).exits(1)
+    assert "had attempts but no success" in cli("forget", "job").exits().err
+    run("true", FIRST).exits()
+    assert "last success was tick 2026-05-01T03:00:00Z" in cli("forget", "job").exits().err
+    assert "nothing to forget" in cli("forget", "job").exits().err
+    bed.cmd(0, "SET", "lock:{job}:result:result", "damaged")
+    assert "cleared the damaged record" in cli("forget", "job").exits().err
 
 
 def test_a_scheduled_job_waits_for_shared_jobs_without_using_an_attempt(run, cli, tmp_path):
@@ -145,6 +194,9 @@ def test_a_success_in_the_future_is_reported_until_it_is_forgotten(run, cli, bed
         (["--schedule=0 3 * *"], "must have 5 fields"),
         (["--schedule=@daily", "--tz=Berlin"], "is not a time zone"),
         (["--schedule=@daily", "--every=1h"], "cannot be used with"),
+        (["--schedule=0 3 * * sundae"], 'the weekday field "sundae"'),
+        (["--schedule=CRON_TZ=UTC @daily", "--tz=Asia/Tokyo"], "set only one"),
+        (["--again"], "required"),
         (["--every=0"], "at least 1 ms"),
         (["--every=1h", "--once"], "cannot be used with"),
         (["--every=1h", "--shared"], "cannot be used with"),
@@ -155,3 +207,11 @@ def test_a_success_in_the_future_is_reported_until_it_is_forgotten(run, cli, bed
 )
 def test_invalid_flags_are_refused_before_anything_is_sent(run, flags, message):
     assert message in run("echo ran", *flags, QUORLOCK_URL="redis://127.0.0.1:1").exits(64).err
+
+
+@on_backends("redis", "postgresql", "mysql", "etcd", "zookeeper", slow=["postgresql", "mysql", "etcd", "zookeeper"])
+def test_a_tick_outwaits_a_run_that_has_crashed_with_its_whole_ttl_left(run):
+    old = run("echo started; sleep 60", FIRST, "--ttl=7s")
+    old.expect("started")
+    old.kill()
+    assert run("echo ran", SECOND, "--ttl=7s").exits().out == "ran\n"

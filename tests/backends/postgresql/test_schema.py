@@ -46,3 +46,13 @@ def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, poo
     assert before <= set(server.sql(signatures).splitlines())
     assert server.sql(f"SET ROLE app; SELECT quorlock.release('{KEY}', '{token}', 0, 1000000)") == "t"
     assert client.acquire("job", wait=0).release()
+
+
+def test_listing_jobs_names_the_grant_that_it_needs(server, url, drop_schema, connect, start):
+    assert connect(server.url_of("admin")).ping(30)[0].error is None
+    server.sql(GRANTS.format("app") + "; REVOKE SELECT ON quorlock.kept FROM app, pg_database_owner")
+    connect().scheduled("job", every=60).run(lambda run: None)
+    grant = 'GRANT SELECT (key) ON quorlock.kept TO "app"'
+    assert grant in start("quorlock", "status", "--jobs").exits(77).err
+    server.sql(grant)
+    assert start("quorlock", "status", "--jobs").exits().out.startswith("job:\n")
