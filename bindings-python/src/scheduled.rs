@@ -67,6 +67,10 @@ impl ScheduledJob {
         })
     }
 
+    fn again(&self) -> ScheduledJob {
+        ScheduledJob(self.0.again())
+    }
+
     /// Returns a [`JobRun`] if the caller must run the tick. Otherwise it returns the tick, the reason for the skip, and the record.
     /// For `blocks`, see `quorlock::Lock::inside`.
     fn begin(&self, blocks: Vec<u64>) -> Call {

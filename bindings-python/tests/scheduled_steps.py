@@ -78,8 +78,9 @@ class ScheduledSteps:
         return "ok"
 
     def tick(self, client: Any, slot: str, name: str, options: dict[str, Any]) -> Any:
-        at = options.pop("at", None)
+        at, again = options.pop("at", None), options.pop("again", False)
         job = client.scheduled(name, **options)
+        job = job.again() if again else job
         call = Call(job if at is None else job.at(int(at)), self.finish, self.pool)
         self.calls.append(call)
         wait([call.run, call.outcome], return_when=FIRST_COMPLETED)

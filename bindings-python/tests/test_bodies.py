@@ -62,7 +62,7 @@ class Handler:
 
 def runners(client: Any) -> list[Any]:
     """Return every way to run a function of one argument. The first two record nothing."""
-    job, tick = client.run_once("a", keep=60), client.scheduled("b", every=3600)
+    job, tick = client.run_once("a", keep=60), client.scheduled(lambda: "b", every=3600)
     return [
         lambda body: client.locked("c")(body)(None),
         client.election("d").run,

@@ -50,7 +50,7 @@ def options(given: list[str]) -> dict[str, Any]:
             found[key] = None if value == "forever" else int(value) / 1000
         elif key in ("limit", "burst", "batch", "n", "permits", "each", "max_attempts", "start", "confirm_replicas"):
             found[key] = int(value)
-        elif key in ("renew", "exact_keys", "restart_guard", "strict", "reentrant"):
+        elif key in ("renew", "exact_keys", "restart_guard", "strict", "reentrant", "again"):
             found[key] = value == "on"
         else:
             found[key] = float(value) if key == "drift" else value

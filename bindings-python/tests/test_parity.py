@@ -34,11 +34,11 @@ VERBS = {
     quorlock.RwLock: {"name", "read", "write"},
     quorlock.Election: {"name", "campaign", "leader", "watch", "run"},
     quorlock.RunOnce: {"name", "run", "attempt", "result", "forget"},
-    quorlock.ScheduledJob: {"name", "at", "run", "attempt", "record", "forget"},
+    quorlock.ScheduledJob: {"name", "at", "again", "run", "attempt", "record", "forget"},
 }
 # `transaction` gives what is awaited, or a loop; `watch` gives what is looped over.
 LOCAL = {"stats", "prometheus", "lock", "locked", "ensure_held", "atomic", "rate_limit", "transaction", "queue", "watch", "plus"}
-LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis", "scheduled", "at", "rate_limit_stats"}
+LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis", "scheduled", "at", "again", "rate_limit_stats"}
 
 
 def public(kind: type) -> set[str]:

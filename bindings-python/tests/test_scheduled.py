@@ -37,7 +37,7 @@ def ending(client: Client) -> tuple[str, int | None, str | None]:
 
 
 def test_a_decorated_function_runs_once_per_tick(client: Client) -> None:
-    @client.scheduled("report", cron="@yearly", tz=UTC)
+    @client.scheduled(lambda: "report", cron="@yearly", tz=UTC)
     def report(pages: int, *, title: str = "") -> int:
         """Makes the report."""
         assert quorlock.current_run().lease is quorlock.current_lease()
@@ -58,7 +58,7 @@ def test_a_decorated_function_runs_once_per_tick(client: Client) -> None:
 
 def test_a_method_can_be_decorated(client: Client) -> None:
     class Reports:
-        @client.scheduled("report", cron="@yearly")
+        @client.scheduled(lambda: "report", cron="@yearly")
         def make(self, pages: int) -> object:
             return self, pages
 
@@ -165,6 +165,52 @@ def test_a_name_that_looks_like_a_template_causes_a_warning() -> None:
     with pytest.warns(UserWarning, match="not a template.*scheduled") as caught:
         Client("memory://names").scheduled("report/{tenant}", every=60)(lambda tenant: None)
     assert caught[0].filename == __file__
+
+
+def test_a_fixed_name_causes_a_warning_only_if_the_function_requires_arguments() -> None:
+    job = Client("memory://names").scheduled("export", every=60)
+    with pytest.warns(UserWarning, match="only the first call of each tick runs.*lambda region: f'export/{region}'") as caught:
+        job(lambda self, region, pages=1: None)
+    assert caught[0].filename == __file__
+    job(lambda self, pages=1, *args, **options: None)
+
+    async def export(region: str) -> None: ...
+
+    with pytest.warns(UserWarning, match="does not depend on the arguments"):
+        AsyncClient("memory://names").scheduled("export", every=60)(export)
+
+
+def test_a_name_function_makes_one_job_for_each_value(client: Client) -> None:
+    @client.scheduled(lambda region: f"export/{region}", cron="@yearly")
+    def export(region: str, pages: int = 1) -> str:
+        return region * pages
+
+    assert [export("eu"), export(region="us"), export("eu", 2)] == ["eu", "us", None]
+    assert export.attempt("us").skipped == "done"
+    assert assert_type(export.again("eu", 2), str | None) == "eueu"
+    assert client.job_record("export/us").last_success is not None
+    with pytest.raises(InvalidArgumentError, match="the hour field"):
+        client.scheduled(lambda region: region, cron="0 25 * * *")
+
+
+def test_a_name_function_and_again_work_with_asyncio() -> None:
+    async def main() -> list[str | None]:
+        async with AsyncClient("memory://regions") as client:
+
+            @client.scheduled(lambda region: f"export/{region}", cron="@yearly")
+            async def export(region: str) -> str:
+                return region
+
+            return [await export("eu"), await export("us"), await export("eu"), await export.again("eu")]
+
+    assert asyncio.run(main()) == ["eu", "us", None, "eu"]
+
+
+def test_a_misleading_expression_and_a_skip_far_from_its_tick_are_logged(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    job = client.scheduled("report", cron="0 12 15-21 * sun", tz=UTC)
+    assert [job.at(when).run(lambda run: 1) for when in (TICK, NEXT, TICK + timedelta(hours=9))] == [1, None, None]
+    until(lambda: "far from its tick" in caplog.text)
+    assert [caplog.text.count(text) for text in ("+mon", "far from its tick", "UTC (from tz)")] == [1, 1, 1]
 
 
 @pytest.mark.parametrize(
@@ -360,7 +406,7 @@ def test_a_decorated_async_function_runs_once_per_tick(url: str) -> None:
             job = client.scheduled("report", cron="@yearly")
 
             @job
-            async def report(pages: int) -> int:
+            async def report(pages: int = 1) -> int:
                 assert await asyncio.to_thread(quorlock.current_run) is quorlock.current_run()
                 await quorlock.current_run().lease.confirm()
                 return pages

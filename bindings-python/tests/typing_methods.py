@@ -14,7 +14,7 @@ async def methods(client: Client, async_client: AsyncClient) -> None:
         @async_client.run_once(lambda day: f"a/{day}", keep=1)
         async def mail(self, day: int) -> None: ...
 
-        @client.scheduled("a", every=60)
+        @client.scheduled(lambda day: f"a/{day}", every=60)
         def count(self, day: int) -> int:
             return day
 

@@ -13,6 +13,7 @@ from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore, acq
 from ._async_rate_limit import AsyncRateLimit
 from ._async_run_once import AsyncRunOnce, once
 from ._async_scheduled import AsyncScheduledJob
+from ._async_scheduled import decorator as scheduled_decorator
 from ._base import BaseClient, BaseLease, Duration, nest
 from ._body import check_decorated, has_run
 from ._codec import check_codec
@@ -23,7 +24,7 @@ from ._job_record import JobRecord, job_record
 from ._loop import run
 from ._names import Name, NameFunction, namer
 from ._run_once import AsyncJobFunction
-from ._scheduled import zone_name
+from ._scheduled import AsyncScheduledDecorator, zone_name
 from ._status import Status, to_status
 
 P = ParamSpec("P")
@@ -494,6 +495,7 @@ class AsyncClient(BaseClient):
             return lambda function: once(function, namer(name, function), job)
         return job(name)
 
+    @overload
     def scheduled(
         self,
         name: str,
@@ -509,17 +511,51 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         within: BaseLease | None = None,
+    ) -> AsyncScheduledJob: ...
+    @overload
+    def scheduled(
+        self,
+        name: NameFunction,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        tz: str | tzinfo | None = None,
+        overlap: Literal["skip", "wait"] = "skip",
+        max_attempts: int | None = None,
+        retry_after: Duration | None = None,
+        ttl: Duration | None | EllipsisType = ...,
+        wait: Duration | None | EllipsisType = ...,
+        max_hold: Duration | None = None,
+        label: str | None = None,
+        within: BaseLease | None = None,
+    ) -> AsyncScheduledDecorator: ...
+    def scheduled(
+        self,
+        name: Name,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        tz: str | tzinfo | None = None,
+        overlap: Literal["skip", "wait"] = "skip",
+        max_attempts: int | None = None,
+        retry_after: Duration | None = None,
+        ttl: Duration | None | EllipsisType = ...,
+        wait: Duration | None | EllipsisType = ...,
+        max_hold: Duration | None = None,
+        label: str | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
-    ) -> AsyncScheduledJob:
+    ) -> AsyncScheduledJob | AsyncScheduledDecorator:
         """Create a job that every machine's scheduler fires, and that runs once per tick. This makes no network call.
 
         Call the job's `run` method, or use it as a decorator. A call's tick is the latest scheduled time by the caller's
         clock, or the next one if the timer has fired slightly early. Without `every` or `cron`, pass the tick to `at`.
 
         Args:
-            name: The job's name. A run holds the lock with this name.
+            name: The job's name. A run holds the lock with this name. Each name runs once per tick, so for a decorated
+                function with arguments, pass a function that builds the name from them, as for `locked`.
             every: The period in seconds. The ticks are its multiples since 1970, in UTC.
-            cron: A cron expression: five fields, six with the second first, or a name such as `@daily`.
+            cron: A cron expression: five fields, six with the second first, or a name such as `@daily` or `@every 1h`.
             tz: The time zone of `cron`, as an IANA name, a `zoneinfo.ZoneInfo` or `datetime.UTC`. Defaults to the
                 machine's.
             overlap: What a call does while another tick is running. `"skip"`, the default, skips its own tick. `"wait"`
@@ -534,13 +570,20 @@ class AsyncClient(BaseClient):
             label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
             within: A lease on another name that the calling work holds, so that a drain admits this call.
 
+        Returns:
+            The job, or a decorator if `name` is a callable.
+
         Raises:
             InvalidArgumentError: An argument is invalid, both `every` and `cron` are set, or `tz` is set without `cron`.
         """
         if unknown:
             _habits.reject_keywords("scheduled", unknown)
         schedule, policy = (every, cron, zone_name(tz)), (overlap, max_attempts, retry_after)
-        return AsyncScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
+
+        def job(name: str) -> AsyncScheduledJob:
+            return AsyncScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
+
+        return scheduled_decorator(name, job) if callable(name) else job(name)
 
     async def job_record(self, name: str) -> JobRecord:
         """Return the last success and the last attempt of a scheduled job.

@@ -5,10 +5,21 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _blocks, _events, _loop, _observer, _quorlock
 from ._async_lock import AsyncLease
-from ._body import as_body, check_body, has_run
+from ._body import as_body, check_body, check_decorated, has_run
 from ._decorators import wraps
 from ._job_record import JobRecord, job_record
-from ._scheduled import AsyncScheduledFunction, BaseScheduledJob, JobRun, TickOutcome, logging_failure_to_record, record_exception, running, skipped
+from ._names import NameFunction, namer
+from ._scheduled import (
+    AsyncScheduledDecorator,
+    AsyncScheduledFunction,
+    BaseScheduledJob,
+    JobRun,
+    TickOutcome,
+    logging_failure_to_record,
+    record_exception,
+    running,
+    skipped,
+)
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -87,13 +98,33 @@ class AsyncScheduledJob(BaseScheduledJob):
     def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> AsyncScheduledFunction[P, R]:
         """Decorate a function so that each call goes through this job's `run`. It can get its run from `current_run`."""
         self._check_decorated(function, asynchronous=True)
+        return _decorate(function, lambda args, kwargs: self)
 
-        async def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
-            return await self.attempt(as_body(function, args, kwargs))
 
-        @wraps(function)
-        async def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
-            return (await attempt(*args, **kwargs)).value
+def decorator(name: NameFunction, job: Callable[[str], AsyncScheduledJob]) -> AsyncScheduledDecorator:
+    """Return a decorator that runs each call as the job whose name it builds from the call's arguments."""
+    job("unnamed")  # An invalid option is reported now, and not at the first tick.
 
-        scheduled_function.attempt = attempt  # type: ignore[attr-defined]
-        return cast("AsyncScheduledFunction[P, R]", scheduled_function)
+    def decorate(function: Callable[P, Coroutine[Any, Any, R]]) -> AsyncScheduledFunction[P, R]:
+        check_decorated(function, asynchronous=True)
+        name_of = namer(name, function)
+        return _decorate(function, lambda args, kwargs: job(name_of(args, kwargs)))
+
+    return decorate
+
+
+def _decorate(
+    function: Callable[P, Coroutine[Any, Any, R]], job_for: Callable[[tuple[Any, ...], dict[str, Any]], AsyncScheduledJob]
+) -> AsyncScheduledFunction[P, R]:
+    async def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
+        return await job_for(args, kwargs).attempt(as_body(function, args, kwargs))
+
+    async def again(*args: P.args, **kwargs: P.kwargs) -> R | None:
+        return await job_for(args, kwargs).again().run(as_body(function, args, kwargs))
+
+    @wraps(function)
+    async def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
+        return (await attempt(*args, **kwargs)).value
+
+    vars(scheduled_function).update(attempt=attempt, again=again)
+    return cast("AsyncScheduledFunction[P, R]", scheduled_function)

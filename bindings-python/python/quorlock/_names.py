@@ -59,15 +59,30 @@ def namer(name: Name, function: Callable[..., Any]) -> Namer:
     return name_of
 
 
-def warn_of_template(name: object, function: Callable[..., Any], stacklevel: int, advice: str | None = None) -> None:
+def warn_of_template(name: object, function: Callable[..., Any], stacklevel: int) -> None:
     """Warn if braces in `name`, which are a Redis hash tag, look like a placeholder for a parameter of `function`."""
     signature = _signature(function)
     if not isinstance(name, str) or signature is None:
         return
     if used := [word for word in dict.fromkeys(_PLACEHOLDER.findall(name)) if word in signature.parameters]:
-        advice = advice or f"for one lock per value, pass lambda {', '.join(used)}: f{name!r}"
+        advice = f"for one lock per value, pass lambda {', '.join(used)}: f{name!r}"
         message = f"the name {name!r} is not a template, so all calls share one lock; {advice}"
         warnings.warn(message, stacklevel=stacklevel)
+
+
+def warn_of_fixed_job_name(name: str, function: Callable[..., Any], stacklevel: int) -> None:
+    """Warn if the calls of a scheduled function are likely to differ in their arguments, because only one of them runs in each tick."""
+    signature = _signature(function)
+    if signature is None:
+        return
+    parameters = signature.parameters.values()
+    in_name = [each.name for each in parameters if each.name in _PLACEHOLDER.findall(name)]
+    required = [each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC and each.name not in ("self", "cls")]
+    if used := in_name or required:
+        template = name if in_name else "/".join([name, *(f"{{{each}}}" for each in used)])
+        problem = "is not a template" if in_name else "does not depend on the arguments"
+        advice = f"for one job per value, pass lambda {', '.join(used)}: f{template!r} to scheduled(), or for one job in all, lambda: {name!r}"
+        warnings.warn(f"the name {name!r} {problem}, so only the first call of each tick runs; {advice}", stacklevel=stacklevel)
 
 
 def _signature(function: Callable[..., Any]) -> inspect.Signature | None:

@@ -14,7 +14,7 @@ from ._body import check_decorated
 from ._decorators import under
 from ._errors import InvalidArgumentError, QuorlockError, excerpt
 from ._job_record import JobRecord, RecordRow, job_record, to_datetime
-from ._names import warn_of_template
+from ._names import warn_of_fixed_job_name
 from ._thread_context import THREADS_INHERIT, inherited, this_thread
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
+R = TypeVar("R")
 S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 
@@ -49,7 +50,10 @@ class JobRun(ProcessBound):
 
     @property
     def last_tick(self) -> datetime | None:
-        """The last tick that has succeeded, in UTC, or None. Use it to catch up on the ticks in between."""
+        """The last tick that has succeeded, in UTC, or None. Use it to catch up on the ticks in between.
+
+        For a run from `again`, it is the last success before the repeated tick.
+        """
         seconds = self._native.last_tick
         return None if seconds is None else to_datetime(seconds)
 
@@ -118,6 +122,9 @@ class ScheduledFunction(Protocol[P, R_co]):
     def attempt(self, *args: P.args, **kwargs: P.kwargs) -> TickOutcome[R_co]:
         """Call the function, and also report its tick, and whether it ran or why it was skipped."""
 
+    def again(self, *args: P.args, **kwargs: P.kwargs) -> R_co | None:
+        """Call the function by hand, even if its tick has succeeded. See `ScheduledJob.again`."""
+
 
 class AsyncScheduledFunction(Protocol[P, R_co]):
     """An async function decorated with `scheduled`. A call returns the function's value, or None if its tick is skipped.
@@ -143,6 +150,21 @@ class AsyncScheduledFunction(Protocol[P, R_co]):
     def attempt(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, TickOutcome[R_co]]:
         """Call the function, and also report its tick, and whether it ran or why it was skipped."""
 
+    def again(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co | None]:
+        """Call the function by hand, even if its tick has succeeded. See `AsyncScheduledJob.again`."""
+
+
+class ScheduledDecorator(Protocol):
+    """What `Client.scheduled` returns for a name that is built from the arguments."""
+
+    def __call__(self, function: Callable[P, R], /) -> ScheduledFunction[P, R]: ...
+
+
+class AsyncScheduledDecorator(Protocol):
+    """What `AsyncClient.scheduled` returns for a name that is built from the arguments."""
+
+    def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> AsyncScheduledFunction[P, R]: ...
+
 
 class BaseScheduledJob(Named[_quorlock.ScheduledJob]):
     """A job that every machine's scheduler fires, from `Client.scheduled`. Threads and tasks can share it.
@@ -165,9 +187,18 @@ class BaseScheduledJob(Named[_quorlock.ScheduledJob]):
         """
         return type(self)(self._native.at(_timestamp(when)))
 
+    def again(self) -> Self:
+        """Return the job for a run by hand, which runs its tick even if that has succeeded. This makes no network call.
+
+        The run holds the job's lock and is recorded, but never lowers the last successful tick. It ignores `max_attempts`
+        and `retry_after`, and waits for any running tick, so its only skip is `busy`. Do not call it from a scheduler,
+        because every machine would run the tick.
+        """
+        return type(self)(self._native.again())
+
     def _check_decorated(self, function: Callable[..., Any], *, asynchronous: bool) -> None:
         check_decorated(function, asynchronous=asynchronous)
-        warn_of_template(self.name, function, stacklevel=4, advice="for one job per value, call scheduled() with each name")
+        warn_of_fixed_job_name(self.name, function, stacklevel=4)
 
 
 def current_run() -> JobRun:

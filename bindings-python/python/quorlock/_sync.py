@@ -15,7 +15,7 @@ from ._info import LockInfo, ServerStatus, lock_info
 from ._job_record import JobRecord, job_record
 from ._names import Name, NameFunction, namer
 from ._run_once import JobFunction
-from ._scheduled import zone_name
+from ._scheduled import ScheduledDecorator, zone_name
 from ._status import Status, to_status
 from ._sync_atomic import Atomic
 from ._sync_election import Election
@@ -23,6 +23,7 @@ from ._sync_lock import Lease, Lock, RwLock, Semaphore, acquire_lease
 from ._sync_rate_limit import RateLimit
 from ._sync_run_once import RunOnce, once
 from ._sync_scheduled import ScheduledJob
+from ._sync_scheduled import decorator as scheduled_decorator
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -485,6 +486,7 @@ class Client(BaseClient):
             return lambda function: once(function, namer(name, function), job)
         return job(name)
 
+    @overload
     def scheduled(
         self,
         name: str,
@@ -500,17 +502,51 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         within: BaseLease | None = None,
+    ) -> ScheduledJob: ...
+    @overload
+    def scheduled(
+        self,
+        name: NameFunction,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        tz: str | tzinfo | None = None,
+        overlap: Literal["skip", "wait"] = "skip",
+        max_attempts: int | None = None,
+        retry_after: Duration | None = None,
+        ttl: Duration | None | EllipsisType = ...,
+        wait: Duration | None | EllipsisType = ...,
+        max_hold: Duration | None = None,
+        label: str | None = None,
+        within: BaseLease | None = None,
+    ) -> ScheduledDecorator: ...
+    def scheduled(
+        self,
+        name: Name,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        tz: str | tzinfo | None = None,
+        overlap: Literal["skip", "wait"] = "skip",
+        max_attempts: int | None = None,
+        retry_after: Duration | None = None,
+        ttl: Duration | None | EllipsisType = ...,
+        wait: Duration | None | EllipsisType = ...,
+        max_hold: Duration | None = None,
+        label: str | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
-    ) -> ScheduledJob:
+    ) -> ScheduledJob | ScheduledDecorator:
         """Create a job that every machine's scheduler fires, and that runs once per tick. This makes no network call.
 
         Call the job's `run` method, or use it as a decorator. A call's tick is the latest scheduled time by the caller's
         clock, or the next one if the timer has fired slightly early. Without `every` or `cron`, pass the tick to `at`.
 
         Args:
-            name: The job's name. A run holds the lock with this name.
+            name: The job's name. A run holds the lock with this name. Each name runs once per tick, so for a decorated
+                function with arguments, pass a function that builds the name from them, as for `locked`.
             every: The period in seconds. The ticks are its multiples since 1970, in UTC.
-            cron: A cron expression: five fields, six with the second first, or a name such as `@daily`.
+            cron: A cron expression: five fields, six with the second first, or a name such as `@daily` or `@every 1h`.
             tz: The time zone of `cron`, as an IANA name, a `zoneinfo.ZoneInfo` or `datetime.UTC`. Defaults to the
                 machine's.
             overlap: What a call does while another tick is running. `"skip"`, the default, skips its own tick. `"wait"`
@@ -525,13 +561,20 @@ class Client(BaseClient):
             label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
             within: A lease on another name that the calling work holds, so that a drain admits this call.
 
+        Returns:
+            The job, or a decorator if `name` is a callable.
+
         Raises:
             InvalidArgumentError: An argument is invalid, both `every` and `cron` are set, or `tz` is set without `cron`.
         """
         if unknown:
             _habits.reject_keywords("scheduled", unknown)
         schedule, policy = (every, cron, zone_name(tz)), (overlap, max_attempts, retry_after)
-        return ScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
+
+        def job(name: str) -> ScheduledJob:
+            return ScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
+
+        return scheduled_decorator(name, job) if callable(name) else job(name)
 
     def job_record(self, name: str) -> JobRecord:
         """Return the last success and the last attempt of a scheduled job.

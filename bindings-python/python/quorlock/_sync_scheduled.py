@@ -1,13 +1,24 @@
 """The blocking scheduled job: `ScheduledJob`."""
 
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar, cast
+from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _blocked_loop, _events, _quorlock
-from ._body import as_body, check_body, has_run
+from ._body import as_body, check_body, check_decorated, has_run
 from ._decorators import wraps
 from ._job_record import JobRecord, job_record
-from ._scheduled import BaseScheduledJob, JobRun, ScheduledFunction, TickOutcome, logging_failure_to_record, record_exception, running, skipped
+from ._names import NameFunction, namer
+from ._scheduled import (
+    BaseScheduledJob,
+    JobRun,
+    ScheduledDecorator,
+    ScheduledFunction,
+    TickOutcome,
+    logging_failure_to_record,
+    record_exception,
+    running,
+    skipped,
+)
 from ._sync_lock import Lease
 
 P = ParamSpec("P")
@@ -86,13 +97,33 @@ class ScheduledJob(BaseScheduledJob):
     def __call__(self, function: Callable[P, R]) -> ScheduledFunction[P, R]:
         """Decorate a function so that each call goes through this job's `run`. It can get its run from `current_run`."""
         self._check_decorated(function, asynchronous=False)
+        return _decorate(function, lambda args, kwargs: self)
 
-        def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
-            return self.attempt(as_body(function, args, kwargs))
 
-        @wraps(function)
-        def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
-            return attempt(*args, **kwargs).value
+def decorator(name: NameFunction, job: Callable[[str], ScheduledJob]) -> ScheduledDecorator:
+    """Return a decorator that runs each call as the job whose name it builds from the call's arguments."""
+    job("unnamed")  # An invalid option is reported now, and not at the first tick.
 
-        scheduled_function.attempt = attempt  # type: ignore[attr-defined]
-        return cast("ScheduledFunction[P, R]", scheduled_function)
+    def decorate(function: Callable[P, R]) -> ScheduledFunction[P, R]:
+        check_decorated(function, asynchronous=False)
+        name_of = namer(name, function)
+        return _decorate(function, lambda args, kwargs: job(name_of(args, kwargs)))
+
+    return decorate
+
+
+def _decorate(
+    function: Callable[P, R], job_for: Callable[[tuple[Any, ...], dict[str, Any]], ScheduledJob]
+) -> ScheduledFunction[P, R]:
+    def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
+        return job_for(args, kwargs).attempt(as_body(function, args, kwargs))
+
+    def again(*args: P.args, **kwargs: P.kwargs) -> R | None:
+        return job_for(args, kwargs).again().run(as_body(function, args, kwargs))
+
+    @wraps(function)
+    def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
+        return attempt(*args, **kwargs).value
+
+    vars(scheduled_function).update(attempt=attempt, again=again)
+    return cast("ScheduledFunction[P, R]", scheduled_function)
