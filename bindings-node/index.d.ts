@@ -840,7 +840,7 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
 export interface ScheduledJobOptions {
   /** The ticks as the multiples of this period since 1970, in UTC. */
   every?: number | null | undefined
-  /** The ticks as a cron expression: five fields, six with the second first, or a name such as `@daily`. */
+  /** The ticks as a cron expression: five fields, six with the second first, or a name such as `@daily` or `@every 1h`. */
   cron?: string | null | undefined
   /** The time zone of `cron`, by its IANA name, such as `Europe/Berlin`. Use that of your scheduler. Default: the machine's. */
   tz?: string | null | undefined
@@ -867,6 +867,12 @@ export interface TickOptions extends BeginOptions {
    * replaces the clock in selecting the tick. Otherwise it is the tick. Default: now.
    */
   at?: Date | number | undefined
+  /**
+   * Makes this a run by hand, which runs its tick even if that has succeeded. It never lowers the last successful tick. It ignores
+   * `maxAttempts` and `retryAfter`, and waits for any running tick, so its only skip is `busy`. Do not pass it from a scheduler,
+   * because every machine would run the tick. Default: false.
+   */
+  again?: boolean | null | undefined
 }
 
 /** What the body of a scheduled job receives. */

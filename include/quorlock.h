@@ -1881,6 +1881,17 @@ quorlock_status quorlock_scheduled_job_begin(const struct quorlock_scheduled_job
                                              quorlock_skip_reason *skip_reason);
 
 /**
+ * Like quorlock_scheduled_job_begin, for a run by hand: it starts the tick even if that has succeeded, and never lowers the last
+ * successful tick. It ignores max_attempts and retry_after_ms, and waits for any running tick, so its only skip is
+ * QUORLOCK_SKIP_BUSY. Do not call it from a scheduler, because every machine would run the tick.
+ */
+quorlock_status quorlock_scheduled_job_begin_again(const struct quorlock_scheduled_job *job,
+                                                   uint64_t at_ms,
+                                                   struct quorlock_job_run **run,
+                                                   struct quorlock_lease **lease,
+                                                   quorlock_skip_reason *skip_reason);
+
+/**
  * Clears the job's record, so that any tick can run again. It acquires the job's lock for that, so it waits for a running job.
  * The statuses are those of quorlock_client_acquire, and QUORLOCK_LOST if the lease ended before the record was cleared.
  */

@@ -159,6 +159,31 @@ pub extern "C" fn quorlock_scheduled_job_begin(
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
     skip_reason: Option<&mut MaybeUninit<quorlock_skip_reason>>,
 ) -> quorlock_status {
+    begin(job, ScheduledJob::clone, at_ms, run, lease, skip_reason)
+}
+
+/// Like quorlock_scheduled_job_begin, for a run by hand: it starts the tick even if that has succeeded, and never lowers the last
+/// successful tick. It ignores max_attempts and retry_after_ms, and waits for any running tick, so its only skip is
+/// QUORLOCK_SKIP_BUSY. Do not call it from a scheduler, because every machine would run the tick.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_scheduled_job_begin_again(
+    job: Option<&quorlock_scheduled_job>,
+    at_ms: u64,
+    run: Option<&mut MaybeUninit<Option<Box<quorlock_job_run>>>>,
+    lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
+    skip_reason: Option<&mut MaybeUninit<quorlock_skip_reason>>,
+) -> quorlock_status {
+    begin(job, ScheduledJob::again, at_ms, run, lease, skip_reason)
+}
+
+fn begin(
+    job: Option<&quorlock_scheduled_job>,
+    for_call: fn(&ScheduledJob) -> ScheduledJob,
+    at_ms: u64,
+    run: Option<&mut MaybeUninit<Option<Box<quorlock_job_run>>>>,
+    lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
+    skip_reason: Option<&mut MaybeUninit<quorlock_skip_reason>>,
+) -> quorlock_status {
     boundary(job, || {
         let skip_reason = Out::optional(skip_reason, QUORLOCK_SKIP_NONE);
         // Both outputs are cleared, even if the other is NULL.
@@ -167,7 +192,7 @@ pub extern "C" fn quorlock_scheduled_job_begin(
         let quorlock_scheduled_job(job, request) = required("job", job)?;
         let at = UNIX_EPOCH.checked_add(Duration::from_millis(at_ms));
         let at = at.ok_or_else(|| Error::invalid("at_ms", at_ms, "must be milliseconds since 1970; check the unit"))?;
-        let job = if at_ms == 0 { job.clone() } else { job.at(at) };
+        let job = if at_ms == 0 { for_call(job) } else { for_call(job).at(at) };
         let (to_handle, inherited) = (request.lease_handle(), request.clone());
         request.perform(async move { job.begin().await }, move |begun| match begun.into_result() {
             Ok((started, granted)) => {

@@ -189,6 +189,10 @@ static void scheduled_jobs_do_not_block(void) {
     quorlock_job_run_free(run), quorlock_lease_free(lease);
     COMPLETES(OK, quorlock_scheduled_job_begin(ASYNC(scheduled_job, job), tick_ms, &run, &lease, &skipped));
     CHECK(run == NULL && lease == NULL && skipped == QUORLOCK_SKIP_DONE);
+    COMPLETES(OK, quorlock_scheduled_job_begin_again(ASYNC(scheduled_job, job), tick_ms, &run, &lease, &skipped));
+    CHECK(quorlock_job_run_attempt(run) == 3);
+    GIVES(OK, quorlock_job_run_succeed(run, lease));
+    quorlock_job_run_free(run), quorlock_lease_free(lease);
     COMPLETES(OK, quorlock_client_job_record(CLIENT, "a", visit_record, &visits));
     CHECK(visits == 1);
     COMPLETES(OK, quorlock_client_job_metrics(CLIENT, (const char *[]){"a"}, 1, page, sizeof page, &length));

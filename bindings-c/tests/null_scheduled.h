@@ -22,6 +22,9 @@ static void null_for_scheduled_jobs(void) {
     INVALID_FOR("lease", quorlock_scheduled_job_begin(job, some_tick_ms, &run, NULL, &reason));
     CHECK(run == NULL);
     INVALID_FOR("job", quorlock_scheduled_job_begin(NULL, some_tick_ms, &run, &lease, &reason));
+    INVALID_FOR("job", quorlock_scheduled_job_begin_again(NULL, some_tick_ms, &run, &lease, &reason));
+    INVALID_FOR("run", quorlock_scheduled_job_begin_again(job, some_tick_ms, NULL, &lease, &reason));
+    INVALID_FOR("lease", quorlock_scheduled_job_begin_again(job, some_tick_ms, &run, NULL, &reason));
     INVALID_FOR("job", quorlock_scheduled_job_forget(NULL));
     GIVES(OK, quorlock_scheduled_job_begin(job, some_tick_ms, &run, &lease, NULL));
     CHECK(quorlock_job_run_tick_ms(NULL) == 0 && error_says("run = NULL"));
@@ -64,6 +67,7 @@ static void panic_in_each_body_of_scheduled_jobs(quorlock_client *client) {
     PANICS(quorlock_scheduled_job_new(client, name, NULL, NULL, &job) == QUORLOCK_INTERNAL);
     GIVES(OK, quorlock_scheduled_job_new(client, name, NULL, NULL, &job));
     PANICS(quorlock_scheduled_job_begin(job, some_tick_ms, &run, &lease, NULL) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_scheduled_job_begin_again(job, some_tick_ms, &run, &lease, NULL) == QUORLOCK_INTERNAL);
     GIVES(OK, quorlock_scheduled_job_begin(job, some_tick_ms, &run, &lease, NULL));
     PANICS(quorlock_job_run_tick_ms(run) == 0);
     PANICS(quorlock_job_run_last_tick_ms(run) == 0);

@@ -18,7 +18,8 @@ static int scheduled_tick(actor *a, const words *w, result *r) {
     quorlock_skip_reason reason;
     int status = quorlock_scheduled_job_new(a->client, w->at[2], &schedule, &options, &scheduled);
     if (status != QUORLOCK_OK) return status;
-    status = quorlock_scheduled_job_begin(scheduled, 1000 * count_of(option(w, 3, "at"), 0), &run, &lease, &reason);
+    const uint64_t at_ms = 1000 * count_of(option(w, 3, "at"), 0);
+    status = (option(w, 3, "again") ? quorlock_scheduled_job_begin_again : quorlock_scheduled_job_begin)(scheduled, at_ms, &run, &lease, &reason);
     quorlock_scheduled_job_free(scheduled);
     if (!run) return sprintf(r->value, "skipped,%s", reasons[reason]), status;
     used *u = used_named(a, w->at[2]);

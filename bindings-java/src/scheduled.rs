@@ -33,6 +33,7 @@ pub fn validate(args: &mut Args) -> Result<()> {
 pub fn begin(args: &mut Args) -> Result<Work> {
     let job = job_for_caller(args)?;
     let job = if let Some(time) = args.get("at")? { job.at(time) } else { job };
+    let job = if args.get("again")? { job.again() } else { job };
     work(async move {
         Ok(match job.begin().await?.into_result() {
             Ok((run, lease)) => {

@@ -27,6 +27,7 @@ const jobOptions = {
 }
 const tickOptions = {
   ...types.begin,
+  again: is.boolean,
   at: (/** @type {unknown} */ value) => typeof value === 'number' || isDate(value) || 'must be a Date, or milliseconds since 1970',
 }
 
@@ -54,9 +55,9 @@ class ScheduledJob {
     check('body', body, is.body)
     // A Date would pass for an object without options, and the clock would select the tick.
     if (isDate(options)) throw invalid('options', options, 'is a Date; pass it as { at: date }')
-    const { at, signal, within } = checkOptions(options, tickOptions)
+    const { again, at, signal, within } = checkOptions(options, tickOptions)
     const outer = nativeOf(within)
-    const call = orThrow(this.#native.prepare(isDate(at) ? at.getTime() : at))
+    const call = orThrow(this.#native.prepare(isDate(at) ? at.getTime() : at, again === true))
     tellOfOwn(this.#claim)
     const begun = await take(this, (/** @type {number} */ number) => call.begin(number, signal !== undefined, outer), signal)
     if (!(begun instanceof native.Lease)) {

@@ -117,8 +117,9 @@ impl ScheduledJob {
 impl ScheduledJob {
     /// Prepares one call of the job, for the scheduled time `at`, without I/O.
     #[napi(catch_unwind)]
-    pub fn prepare(&self, at: Option<f64>) -> Either<JobCall, Failure> {
-        let job = at.map_or_else(|| Ok(self.job.clone()), |at| Ok(self.job.at(time(at)?)));
+    pub fn prepare(&self, at: Option<f64>, again: bool) -> Either<JobCall, Failure> {
+        let job = if again { &self.job.again() } else { &self.job };
+        let job = at.map_or_else(|| Ok(job.clone()), |at| Ok(job.at(time(at)?)));
         or_failure(job.map(|job| JobCall { job, run: Arc::default(), port: self.port.clone() }))
     }
 

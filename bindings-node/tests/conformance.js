@@ -54,6 +54,7 @@ const options = {
   tz: ['tz', String],
   at: ['at', (seconds) => new Date(seconds * 1000)],
   overlap: ['overlap', String],
+  again: ['again', (value) => value === 'on'],
 }
 
 function words(text) {

@@ -49,14 +49,14 @@ class ScheduledSteps {
    * Starts a run whose body lasts until a later step ends it. Without such a step, it hangs.
    * @param {string} key @param {Client} client @param {string} name @param {any} options
    */
-  #tick(key, client, name, { at, within, ...options }) {
+  #tick(key, client, name, { again, at, within, ...options }) {
     return new Promise((resolve, reject) => {
       const body = (/** @type {JobRun} */ run) =>
         new Promise((succeed, fail) => {
           this.#runs.set(key, { run, succeed, fail, ended })
           resolve(run.lease)
         })
-      const ended = client.scheduled(name, options).attempt(body, { at, within })
+      const ended = client.scheduled(name, options).attempt(body, { again, at, within })
       ended.then(({ skipped }) => resolve(`skipped,${skipped}`), reject)
     })
   }

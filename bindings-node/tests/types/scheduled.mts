@@ -4,7 +4,7 @@ import { Client, type JobRecord, type JobRun, type RunRecord, ScheduledJob, type
 export async function scheduledJobs(client: Client, signal: AbortSignal): Promise<unknown[]> {
   const options: ScheduledJobOptions = { cron: '0 3 * * *', tz: undefined, overlap: 'wait', maxAttempts: 3, retryAfter: 1_000, maxHold: 9_000 }
   const job: ScheduledJob = client.scheduled('report', options)
-  const since: Date | null | undefined = await job.run(async ({ lastTick }: JobRun) => lastTick, { at: new Date(), signal })
+  const since: Date | null | undefined = await job.run(async ({ lastTick }: JobRun) => lastTick, { at: new Date(), again: true, signal })
   await client.scheduled('nested').run(({ lease }) => job.run(() => lease.signal, { at: Date.now(), within: lease }), { at: 1 })
 
   const outcome = await job.attempt(({ fence }) => fence)

@@ -36,6 +36,9 @@ impl PrimitiveSteps {
         let job = job.overlap(option(args, "overlap").map(str::parse).transpose()?);
         let job = job.max_attempts(option(args, "max_attempts").map(|text| number(text).expect("a number")));
         let mut job = job.retry_after(option(args, "retry_after").map(time)).build()?;
+        if option(args, "again") == Some("on") {
+            job = job.again();
+        }
         if let Some(at) = option(args, "at") {
             job = job.at(UNIX_EPOCH + Duration::from_secs(number(at).expect("a number")));
         }

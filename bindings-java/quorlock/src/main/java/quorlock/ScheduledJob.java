@@ -20,6 +20,7 @@ public final class ScheduledJob {
     private final @Nullable Object[] definition;
     private final @Nullable Handle within;
     private final @Nullable Instant time;
+    private final boolean again;
 
     /** What a call does while another tick is running. */
     public enum Overlap {
@@ -32,12 +33,13 @@ public final class ScheduledJob {
     /** What {@link #begin} returns: a {@link JobRun} that has started, or a {@link Skip}. */
     public sealed interface Begun permits JobRun, Skip {}
 
-    ScheduledJob(Handle client, String name, @Nullable Object[] definition, @Nullable Handle within, @Nullable Instant time) {
+    ScheduledJob(Handle client, String name, @Nullable Object[] definition, @Nullable Handle within, @Nullable Instant time, boolean again) {
         this.client = client;
         this.name = name;
         this.definition = definition;
         this.within = within;
         this.time = time;
+        this.again = again;
     }
 
     /**
@@ -45,12 +47,21 @@ public final class ScheduledJob {
      * clock in selecting the tick. Otherwise it is the tick.
      */
     public ScheduledJob at(Instant time) {
-        return new ScheduledJob(client, name, definition, within, Errors.notNull("time", time));
+        return new ScheduledJob(client, name, definition, within, Errors.notNull("time", time), again);
+    }
+
+    /**
+     * Returns the job for a run by hand, which runs its tick even if that has succeeded. It never lowers the last successful tick. It
+     * ignores {@code maxAttempts} and {@code retryAfter}, and waits for any running tick, so it is skipped only if its wait expires. Do
+     * not call it from a scheduler, because every machine would run the tick.
+     */
+    public ScheduledJob again() {
+        return new ScheduledJob(client, name, definition, within, time, true);
     }
 
     /** Makes the job part of the work that holds {@code lease}, so that a closing client admits it. See {@link Lock#within}. */
     public ScheduledJob within(@Nullable Lease lease) {
-        return new ScheduledJob(client, name, definition, Lease.handleOf(lease), time);
+        return new ScheduledJob(client, name, definition, Lease.handleOf(lease), time, again);
     }
 
     /**
@@ -95,7 +106,7 @@ public final class ScheduledJob {
             Fields fields = result.fields();
             return fields.bool() ? new JobRun(client, fields) : Skip.read(fields);
         };
-        return new Call<>("scheduled.begin", convert, definition, within, time).discardBy(begun -> {
+        return new Call<>("scheduled.begin", convert, definition, within, time, again).discardBy(begun -> {
             if (begun instanceof JobRun run) {
                 run.lease().discard();
             }

@@ -75,6 +75,6 @@ public final class ScheduledJobBuilder extends LockOptions<ScheduledJobBuilder> 
             clientAndOptions(), name, schedule.every, schedule.cron, schedule.tz, policy.overlap, policy.maxAttempts, policy.retryAfter
         };
         Native.call("scheduled.validate", arguments);
-        return new ScheduledJob(client, name, arguments, null, null);
+        return new ScheduledJob(client, name, arguments, null, null, false);
     }
 }

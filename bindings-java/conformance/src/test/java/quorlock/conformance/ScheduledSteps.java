@@ -72,6 +72,7 @@ final class ScheduledSteps implements Step.Handler {
                 .overlap(arguments.string("overlap").map(word -> ScheduledJob.Overlap.valueOf(word.toUpperCase(Locale.ROOT))).orElse(null))
                 .retryAfter(arguments.duration("retry_after").orElse(null));
         ScheduledJob job = arguments.integer("max_attempts").map(builder::maxAttempts).orElse(builder).build();
+        job = arguments.string("again").isPresent() ? job.again() : job;
         return time.map(job::at).orElse(job).within(step.within().orElse(null));
     }
 
