@@ -240,6 +240,16 @@ fn a_transaction_that_writes_to_another_slot_is_refused() {
 }
 
 #[test]
+fn a_transaction_that_reads_from_another_slot_is_refused() {
+    let cluster = Cluster::start(3, 0, &[]);
+    let client = client(cluster.url());
+    let read = client.atomic().transaction(["a"], TransactionOptions::default(), |tx| tx.get("b"));
+    let error = read.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
+    assert!(error.to_string().contains("give them a common hash tag"), "{error}");
+}
+
+#[test]
 fn a_redirect_to_an_unreachable_node_causes_no_retry_storm() {
     let (url, count) = redirecting_server();
     let client = Client::with_options(url, ClientOptions::default()).unwrap();

@@ -94,6 +94,7 @@ impl WatchingConnection {
     /// Handles the error of a request before the commit. A cluster redirect is not permanent, because the next attempt follows it.
     fn fail(&mut self, error: BackendError) -> UpdateError {
         self.is_usable = !error.maybe_applied;
+        let error = as_cross_slot(error, &self.keys);
         let permanent = error.permanent && !self.link.note_redirect(&error);
         decode::error(BackendError { permanent, ..error }, &self.keys)
     }
@@ -117,6 +118,7 @@ impl WatchingConnection {
         }
         let first_error = |replies: &[Raw]| {
             let (index, error) = replies.iter().enumerate().find_map(|(i, reply)| Some((i, as_error(reply)?)))?;
+            let error = as_cross_slot(error, &keys);
             Some(BackendError { cause: format!("command {} of {count}: {}", index + 1, error.cause), ..error })
         };
         let error = match &exec {
@@ -130,14 +132,6 @@ impl WatchingConnection {
             }
             // The transaction was aborted. The reason is in the reply to the command that could not be queued.
             _ => match replies.get(1..).and_then(first_error) {
-                Some(error) if error.redirect.as_deref().is_some_and(|to| to.slot != hash_slot(&keys[0])) => {
-                    let position = error.cause.split(": ").next().unwrap_or_default();
-                    BackendError {
-                        cause: format!("{position}: {CROSS_SLOT_ERROR}"),
-                        code: "CROSSSLOT".to_owned(),
-                        ..error
-                    }
-                }
                 // The keys have moved to another cluster node since the attempt began.
                 Some(error) if link.note_redirect(&error) => return Ok(CommitReply::Conflict),
                 Some(error) => error,
@@ -147,6 +141,14 @@ impl WatchingConnection {
         };
         Ok(CommitReply::Rejected(decode::error(error, &keys)))
     }
+}
+
+/// Replaces a redirect for another slot than that of the transaction's `keys`, because no retry could follow it.
+fn as_cross_slot(error: BackendError, keys: &[String]) -> BackendError {
+    if error.redirect.as_deref().is_none_or(|to| to.slot == hash_slot(&keys[0])) {
+        return error;
+    }
+    BackendError { cause: CROSS_SLOT_ERROR.to_owned(), code: "CROSSSLOT".to_owned(), redirect: None, ..error }
 }
 
 fn encode(command: &Command) -> Cmd {
