@@ -1098,7 +1098,6 @@ export class Atomic {
    * An error from `items` or `progress` propagates. The key then keeps its old value, as it does if the process crashes.
    * @returns The number of items, or of bytes for a string.
    * @throws {QuorlockError} QUORLOCK_REFUSED if the key holds a different type.
-   * @throws {QuorlockError} QUORLOCK_UNAVAILABLE also if more than a minute passes between two batches.
    */
   replace<K extends keyof Content>(key: string, kind: K, items: Content[K], options?: ReplaceOptions): Promise<number>
 

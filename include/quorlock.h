@@ -2177,7 +2177,7 @@ void quorlock_transaction_free(struct quorlock_transaction *transaction);
  * any number of calls, then commit. Readers see the whole old value or the whole new one. With `ttl_ms` 0, the key keeps the
  * TTL that it has at the commit.
  *
- * The value is built under a temporary key that expires a minute after the last quorlock_replacement_add, so a crash leaves
+ * The value is built under a temporary key that is renewed in the background and otherwise expires in a minute, so a crash leaves
  * the old value. Returns QUORLOCK_INVALID for an empty key, an unknown kind or a client for a quorum, or QUORLOCK_CLOSED.
  */
 quorlock_status quorlock_replacement_begin(const struct quorlock_client *client,
@@ -2192,8 +2192,8 @@ quorlock_status quorlock_replacement_begin(const struct quorlock_client *client,
  * alternating members and scores (as text) of a sorted set. `size`, which may be NULL, receives the number of items so far, or
  * of bytes for a string.
  *
- * Returns QUORLOCK_INVALID for an incomplete pair or a non-numeric score. QUORLOCK_UNAVAILABLE can also mean that nothing was
- * added for a minute, and QUORLOCK_CLOSED that it was already committed or discarded. It can also return QUORLOCK_REFUSED.
+ * Returns QUORLOCK_INVALID for an incomplete pair or a non-numeric score. QUORLOCK_UNAVAILABLE can also mean that the temporary
+ * key is gone, and QUORLOCK_CLOSED that it was already committed or discarded. It can also return QUORLOCK_REFUSED.
  * After an error, discard or free the replacement; the key keeps its old value.
  */
 quorlock_status quorlock_replacement_add(const struct quorlock_replacement *replacement,
@@ -2207,7 +2207,7 @@ quorlock_status quorlock_replacement_add(const struct quorlock_replacement *repl
  * of items, or of bytes for a string.
  *
  * Returns QUORLOCK_REFUSED if the key holds a different type, or QUORLOCK_CLOSED. After QUORLOCK_UNAVAILABLE, which can also
- * mean that nothing was added for a minute, quorlock_last_error_outcome says whether the value was replaced.
+ * mean that the temporary key is gone, quorlock_last_error_outcome says whether the value was replaced.
  */
 quorlock_status quorlock_replacement_commit(const struct quorlock_replacement *replacement,
                                             uint64_t *size);

@@ -59,7 +59,7 @@ fn kind(number: c_int) -> Result<Kind> {
 /// any number of calls, then commit. Readers see the whole old value or the whole new one. With `ttl_ms` 0, the key keeps the
 /// TTL that it has at the commit.
 ///
-/// The value is built under a temporary key that expires a minute after the last quorlock_replacement_add, so a crash leaves
+/// The value is built under a temporary key that is renewed in the background and otherwise expires in a minute, so a crash leaves
 /// the old value. Returns QUORLOCK_INVALID for an empty key, an unknown kind or a client for a quorum, or QUORLOCK_CLOSED.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_replacement_begin(
@@ -85,8 +85,8 @@ pub unsafe extern "C" fn quorlock_replacement_begin(
 /// alternating members and scores (as text) of a sorted set. `size`, which may be NULL, receives the number of items so far, or
 /// of bytes for a string.
 ///
-/// Returns QUORLOCK_INVALID for an incomplete pair or a non-numeric score. QUORLOCK_UNAVAILABLE can also mean that nothing was
-/// added for a minute, and QUORLOCK_CLOSED that it was already committed or discarded. It can also return QUORLOCK_REFUSED.
+/// Returns QUORLOCK_INVALID for an incomplete pair or a non-numeric score. QUORLOCK_UNAVAILABLE can also mean that the temporary
+/// key is gone, and QUORLOCK_CLOSED that it was already committed or discarded. It can also return QUORLOCK_REFUSED.
 /// After an error, discard or free the replacement; the key keeps its old value.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_replacement_add(
@@ -109,7 +109,7 @@ pub unsafe extern "C" fn quorlock_replacement_add(
 /// of items, or of bytes for a string.
 ///
 /// Returns QUORLOCK_REFUSED if the key holds a different type, or QUORLOCK_CLOSED. After QUORLOCK_UNAVAILABLE, which can also
-/// mean that nothing was added for a minute, quorlock_last_error_outcome says whether the value was replaced.
+/// mean that the temporary key is gone, quorlock_last_error_outcome says whether the value was replaced.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_replacement_commit(
     replacement: Option<&quorlock_replacement>,

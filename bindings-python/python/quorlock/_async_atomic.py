@@ -230,7 +230,7 @@ class AsyncAtomic(BaseAtomic):
             kind: The value's type, which is `"string"`, `"list"`, `"set"`, `"hash"` or `"sorted_set"`.
             items: A sync or async iterable of any length. It yields chunks of a string, members of a list or set,
                 (field, value) pairs of a hash, or (member, score) pairs of a sorted set. The last two also accept a
-                mapping. If it is empty, the key is deleted. At most a minute may pass between two batches.
+                mapping. If it is empty, the key is deleted.
             ttl: The key's new TTL, in seconds. By default it keeps its current TTL.
             progress: Called after each batch with the number of items written so far.
 

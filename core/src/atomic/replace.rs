@@ -1,6 +1,7 @@
 //! Replaces a whole value atomically, so that readers see either the old value or the new one.
 //!
-//! The new value is built in a shadow key, which expires if its writer dies, and is then renamed.
+//! The new value is built in a shadow key, and is then renamed. The shadow key is renewed however slowly the content arrives, and
+//! expires if its writer dies.
 
 use super::handle::{Atomic, backend, check_key, check_ttl, check_usable, send, to_error};
 use crate::backend::atomic::{Kind, Shadow, UpdateError};
@@ -8,13 +9,16 @@ use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_handle::ContextRef;
 use crate::runtime::{self, ProcessLocal};
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// The limits of one request, which blocks the server while it runs.
 const CHUNK_PARTS: usize = 1000;
 const CHUNK_BYTES: usize = 1 << 20;
+/// How often to renew the shadow key. It lives for a minute, so several renewals in a row may fail.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A new value being built in a shadow key. Created by [`Atomic::replace`].
 ///
@@ -31,6 +35,8 @@ struct State {
     /// The size of what has been added so far. `None` once the replacement is committed or aborted.
     size: tokio::sync::Mutex<Option<u64>>,
     shadow_may_exist: AtomicBool,
+    /// Dropping this ends the renewal task.
+    renewal: OnceLock<oneshot::Sender<()>>,
 }
 
 impl Atomic {
@@ -47,7 +53,8 @@ impl Atomic {
         check_ttl(ttl)?;
         let context = self.context()?;
         let shadow = backend(&context).new_shadow(key, kind);
-        let state = State { context, shadow, ttl, size: Some(0).into(), shadow_may_exist: false.into() };
+        let (size, shadow_may_exist) = (Some(0).into(), false.into());
+        let state = State { context, shadow, ttl, size, shadow_may_exist, renewal: OnceLock::new() };
         Ok(Replacement { state: Arc::new(state) })
     }
 }
@@ -65,8 +72,8 @@ impl Replacement {
     /// # Errors
     /// See [`Atomic`]. The outcome is always [not applied](Outcome::NotApplied), because the key still has its old
     /// value.
-    /// - [`Unavailable`](crate::ErrorKind::Unavailable) is also returned if the shadow key is gone, because nothing was
-    ///   added for a minute or the server evicted it.
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) is also returned if the shadow key is gone, because it could not
+    ///   be renewed for a minute or the server evicted it.
     /// - [`Invalid`](crate::ErrorKind::Invalid): a pair is incomplete, or a score is not a number.
     ///
     /// After any error other than Invalid, the replacement can only be discarded, and further calls fail with Closed.
@@ -159,7 +166,7 @@ impl Kind {
 }
 
 impl State {
-    async fn add(&self, parts: Vec<Vec<u8>>) -> Result<u64> {
+    async fn add(self: &Arc<Self>, parts: Vec<Vec<u8>>) -> Result<u64> {
         let mut committable_size = self.size.lock().await;
         // If this fails or is cancelled, `None` stays behind, because a commit would swap in a partial value.
         let mut size = committable_size.take().ok_or_else(already_finished)?;
@@ -171,10 +178,17 @@ impl State {
                 return Ok(size);
             }
             self.shadow_may_exist.store(true, Ordering::Release);
+            self.renewal.get_or_init(|| self.start_renewal());
             let fill = backend(&self.context).fill_shadow(&self.shadow, size, chunk);
             let reply = send(&self.context, "replace", &self.shadow.key, fill).await;
             size = reply.map_err(|error| error.with_outcome(Outcome::NotApplied))?.ok_or_else(|| self.shadow_lost())?;
         }
+    }
+
+    fn start_renewal(self: &Arc<Self>) -> oneshot::Sender<()> {
+        let ((sender, dropped), state) = (oneshot::channel(), Arc::downgrade(self));
+        self.context.process.spawn(renew(state, dropped));
+        sender
     }
 
     async fn commit(&self) -> Result<u64> {
@@ -207,10 +221,25 @@ impl State {
     }
 }
 
+/// Keeps the shadow key alive for as long as the replacement can be committed.
+async fn renew(state: Weak<State>, mut dropped: oneshot::Receiver<()>) {
+    while tokio::time::timeout(RENEWAL_INTERVAL, &mut dropped).await.is_err() {
+        let Some(state) = state.upgrade() else { return };
+        if state.context.is_closed() || state.size.lock().await.is_none() {
+            return;
+        }
+        // If the key expires after failed renewals, the next call reports it.
+        let _ = backend(&state.context).renew_shadow(&state.shadow).await;
+    }
+}
+
 impl Drop for State {
     fn drop(&mut self) {
         if self.context.is_current() {
             self.delete_shadow();
+        } else {
+            // After a fork, the drop would wake a task of the parent's runtime.
+            std::mem::forget(self.renewal.take());
         }
     }
 }

@@ -30,6 +30,8 @@ pub(crate) trait AtomicUpdates {
     fn fill_shadow(&self, shadow: &Shadow, size: u64, parts: Vec<Vec<u8>>) -> Update<Option<u64>>;
     /// Replaces the key by its shadow. Replies false if the shadow's size was not `size`.
     fn swap_shadow(&self, shadow: &Shadow, size: u64, ttl: Option<Duration>) -> Update<bool>;
+    /// Restarts the TTL of a shadow key, if it exists.
+    fn renew_shadow(&self, shadow: &Shadow) -> Update<()>;
     fn delete_shadow_in_background(&self, shadow: &Shadow);
 
     /// Watches `keys` on a connection for this caller alone. Waits about `timeout` for a free connection, or for keys that are migrating.

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The fence of a value with a TTL is kept at least this long. No stale write is expected to arrive later.
 const MIN_FENCE_TTL: Duration = Duration::from_secs(24 * 3600);
-/// How long a shadow key lives after the last addition.
+/// How long a shadow key lives after the last addition or renewal.
 const SHADOW_TTL: Duration = Duration::from_secs(60);
 
 impl Redis {
@@ -99,6 +99,10 @@ impl AtomicUpdates for Redis {
         let call = Call::at_most_once(&lua::SWAP_SHADOW, &[key, shadow_key, &format!("{shadow_key}:nothing")]);
         let call = call.with((type_name, size_command, size, or_empty(millis(ttl))));
         self.update(call, &[key, shadow_key], |reply| Ok(reply.code() == 1))
+    }
+
+    fn renew_shadow(&self, Shadow { shadow_key, .. }: &Shadow) -> Update<()> {
+        self.update(Call::command("PEXPIRE", &[shadow_key]).with(SHADOW_TTL.as_millis()), &[shadow_key], |_| Ok(()))
     }
 
     fn delete_shadow_in_background(&self, shadow: &Shadow) {
