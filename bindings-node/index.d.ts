@@ -976,6 +976,9 @@ export class ScheduledJob {
 /** A string, which is written as UTF-8, or bytes. */
 export type Bytes = string | Uint8Array
 
+/** A value to store. An integer, which must be safe or a bigint, is written in decimal. */
+export type Value = Bytes | number | bigint
+
 /** An argument of a command or script. Numbers are written in decimal. */
 export type Word = Bytes | number | bigint
 
@@ -987,13 +990,13 @@ export type Items<T> = Iterable<T> | AsyncIterable<T>
 
 /** The input that {@link Atomic.replace} accepts for each type. A string can be passed whole or in chunks. */
 export interface Content {
-  string: Bytes | Items<Bytes>
-  list: Items<Bytes>
-  set: Items<Bytes>
+  string: Value | Items<Value>
+  list: Items<Value>
+  set: Items<Value>
   /** Field-value pairs, such as a Map, or an object. */
-  hash: Items<readonly [field: Bytes, value: Bytes]> | { readonly [field: string]: Bytes }
+  hash: Items<readonly [field: Value, value: Value]> | { readonly [field: string]: Value }
   /** Member-score pairs, such as a Map, or an object. */
-  sorted_set: Items<readonly [member: Bytes, score: number]> | { readonly [member: string]: number }
+  sorted_set: Items<readonly [member: Value, score: number]> | { readonly [member: string]: number }
 }
 
 /** Options of a write. */
@@ -1050,7 +1053,7 @@ export class Atomic {
    * @param value The new value, or null to delete the key.
    * @returns Whether the value was changed.
    */
-  compareAndSet(key: string, expected: Bytes | null, value: Bytes | null, options?: WriteOptions): Promise<boolean>
+  compareAndSet(key: string, expected: Value | null, value: Value | null, options?: WriteOptions): Promise<boolean>
 
   /**
    * Subtracts `n` from a 64-bit counter, unless the result would be below `floor`, which defaults to 0.
@@ -1106,7 +1109,7 @@ export class Atomic {
    * `{KEY}:fence`.
    * @throws {QuorlockError} QUORLOCK_STALE if a larger token was seen, which is in `currentFence`. Nothing changed.
    */
-  fencedSet(key: string, value: Bytes, fence: number, options?: WriteOptions): Promise<void>
+  fencedSet(key: string, value: Value, fence: number, options?: WriteOptions): Promise<void>
 
   /**
    * Runs a Lua script with `keys` as KEYS and `args` as ARGV, unless the first key has been written with a larger fencing token.

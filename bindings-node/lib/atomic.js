@@ -1,7 +1,7 @@
 'use strict'
 const native = require('./native.js')
 const { run } = require('./calls.js')
-const { contentOf } = require('./content.js')
+const { contentOf, stored } = require('./content.js')
 const { invalid, orThrow } = require('./error.js')
 const { check, checkOptions, checkStrings, is, types } = require('./options.js')
 const { hasRun } = require('./unfinished.js')
@@ -18,8 +18,8 @@ class Atomic {
 
   async compareAndSet(key, expected, value, options) {
     check('key', key, is.string)
-    if (expected !== null) check('expected', expected, is.bytes)
-    if (value !== null) check('value', value, is.bytes)
+    if (expected !== null) expected = stored('expected', expected)
+    if (value !== null) value = stored('value', value)
     const { ttl } = checkOptions(options, types.write)
     return await run(this, (number) => this.#native.compareAndSet(number, key, expected, value, ttl))
   }
@@ -96,7 +96,7 @@ class Atomic {
 
   async fencedSet(key, value, fence, options) {
     check('key', key, is.string)
-    check('value', value, is.bytes)
+    value = stored('value', value)
     check('fence', fence, is.fence)
     const { ttl } = checkOptions(options, types.write)
     await run(this, (number) => this.#native.fencedSet(number, key, value, fence, ttl))

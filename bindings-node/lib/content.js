@@ -4,7 +4,13 @@ const { isUint8Array } = require('node:util').types
 const { invalid } = require('./error.js')
 const { check, is } = require('./options.js')
 
-const bytes = (value) => check('items', value, is.bytes)
+// A value to store, with an integer in decimal.
+function stored(parameter, value) {
+  check(parameter, value, is.stored)
+  return typeof value === 'number' || typeof value === 'bigint' ? String(value) : value
+}
+
+const bytes = (value) => stored('items', value)
 const score = (value) => String(check('items', value, is.score))
 const one = (item) => [bytes(item)]
 const pair = (what, second) => (item) => {
@@ -23,7 +29,7 @@ const parts = {
 function contentOf(kind, items) {
   // Iterable, too, but nobody means its characters or bytes.
   const whole = typeof items === 'string' || isUint8Array(items)
-  if (kind === 'string' && whole) items = [items]
+  if (kind === 'string' && (whole || is.stored(items) === true)) items = [items]
   const iterable = (items?.[Symbol.iterator] ?? items?.[Symbol.asyncIterator]) !== undefined
   const object = typeof items === 'object' && items !== null
   const pairs = kind === 'hash' || kind === 'sorted_set'
@@ -33,4 +39,4 @@ function contentOf(kind, items) {
   return { items: iterable ? items : Object.entries(items), parts: parts[kind] }
 }
 
-module.exports = { contentOf }
+module.exports = { contentOf, stored }

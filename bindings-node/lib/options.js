@@ -19,6 +19,9 @@ const is = {
   function: (value) => typeof value === 'function' || 'must be a function',
   body: (value) => (isGeneratorFunction(value) ? 'is a generator, which would not run' : is.function(value)),
   bytes: (value) => isUint8Array(value) || is.string(value) === true || 'must be a well-formed string or a Uint8Array',
+  stored: (value) =>
+    is.bytes(value) === true || typeof value === 'bigint' || Number.isSafeInteger(value) ||
+    'must be a well-formed string, a Uint8Array, a safe integer or a bigint',
   word: (value) =>
     is.bytes(value) === true || typeof value === 'bigint' || (typeof value === 'number' && !Number.isNaN(value)) ||
     'must be a well-formed string, a Uint8Array, a number or a bigint',

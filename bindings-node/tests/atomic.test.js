@@ -25,6 +25,19 @@ async function refused(promise, code, text) {
   return error
 }
 
+test('integers are stored in decimal', async (t) => {
+  const { atomic, redis } = await one(t)
+  assert.equal(await atomic.compareAndSet('k', null, 0), true)
+  assert.equal(await atomic.compareAndSet('k', 0, MIN), true)
+  assert.equal(await redis('GET', 'k'), String(MIN))
+  await atomic.fencedSet('k', 7, 1)
+  assert.equal(await atomic.decrementIfAtLeast('k', 2), 5n)
+  await atomic.replace('k', 'string', 12)
+  await atomic.replace('h', 'hash', new Map([[1, MAX]]))
+  await atomic.replace('l', 'list', [3])
+  assert.deepEqual([await redis('GET', 'k'), await redis('HGET', 'h', '1'), await redis('LINDEX', 'l', '0')], ['12', String(MAX), '3'])
+})
+
 test('compareAndSet changes what is expected, and nothing else', async (t) => {
   const { redis, atomic } = await one(t)
   assert.ok(atomic instanceof Atomic)
@@ -49,7 +62,7 @@ test('compareAndSet changes what is expected, and nothing else', async (t) => {
     [['', 'a', 'b'], 'key'],
     [['k\ud800', 'a', 'b'], 'key'],
     [['k', undefined, 'b'], 'expected = undefined'],
-    [['k', 'a', 5], 'value = 5'],
+    [['k', 'a', 5.5], 'value = 5.5'],
     [['k', 'a', [1]], 'value = an object'],
     [['k', 'a', '\udc00'], 'value'],
     [['k', null, null], 'absent'],
@@ -401,10 +414,10 @@ test('an error on the way leaves the old value and no shadow', async (t) => {
     [['k', 'list', { a: 'b' }], 'items'],
     [['k', 'hash', 'ab'], 'items'],
     [['k', 'hash'], 'items = undefined'],
-    [['k', 'set', ['a', 5]], 'items = 5'],
+    [['k', 'set', ['a', 2 ** 53]], 'items = 9007199254740992'],
     [['k', 'string', [null]], 'items = null'],
     [['k', 'hash', ['ab']], 'items = "ab": must consist of [field, value]'],
-    [['k', 'hash', { a: 1 }], 'items = 1'],
+    [['k', 'hash', { a: true }], 'items = true'],
     [['k', 'sorted_set', [['a', 1, 2]]], 'must consist of [member, score]'],
     [['k', 'sorted_set', { a: '1' }], 'items = "1"'],
     [['k', 'sorted_set', { a: NaN }], 'score = "NaN"'],

@@ -31,8 +31,8 @@ impl Atomic {
         ttl: Bound<'_, PyAny>,
     ) -> PyResult<Call> {
         let (atomic, key) = (self.0.clone(), convert::text("key", &key)?);
-        let expected = convert::bytes_or_none("expected", &expected)?;
-        let new = convert::bytes_or_none("new", &new)?;
+        let expected = convert::stored_or_none("expected", &expected)?;
+        let new = convert::stored_or_none("new", &new)?;
         let ttl = convert::duration_or_none("ttl", &ttl)?;
         let set = async move { atomic.compare_and_set(&key, expected.as_deref(), new.as_deref(), ttl).await };
         Ok(Call::new(set, |py, set| set.into_py_any(py)))
@@ -124,7 +124,7 @@ impl Atomic {
         ttl: Bound<'_, PyAny>,
     ) -> PyResult<Call> {
         let (atomic, key) = (self.0.clone(), convert::text("key", &key)?);
-        let (value, fence) = (convert::bytes("value", &value)?, convert::fence(&fence)?);
+        let (value, fence) = (convert::stored("value", &value)?, convert::fence(&fence)?);
         let ttl = convert::duration_or_none("ttl", &ttl)?;
         Ok(Call::new(async move { atomic.fenced_set(&key, &value, fence, ttl).await }, |py, ()| Ok(py.None())))
     }

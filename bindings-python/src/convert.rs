@@ -183,7 +183,7 @@ pub fn texts(parameter: &str, value: &Bound<'_, PyAny>, max: usize) -> PyResult<
 }
 
 /// Bytes, or a str as UTF-8.
-pub fn bytes(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+fn bytes(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
     if let Ok(bytes) = value.cast::<PyBytes>() {
         return Ok(bytes.as_bytes().to_vec());
     }
@@ -192,9 +192,20 @@ pub fn bytes(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
     Ok(text.as_bytes().to_vec())
 }
 
-/// Like [`bytes`], or `None` for an absent value.
-pub fn bytes_or_none(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<u8>>> {
-    if value.is_none() { Ok(None) } else { bytes(parameter, value).map(Some) }
+/// A value to store: like [`bytes`], or an int in decimal. A float is refused, because languages format it differently.
+pub fn stored(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+    if value.is_instance_of::<PyInt>() && !value.is_instance_of::<PyBool>() {
+        number(parameter, value)
+    } else if value.is_instance_of::<PyBytes>() || value.is_instance_of::<PyString>() {
+        bytes(parameter, value)
+    } else {
+        Err(invalid_type(parameter, value, "bytes, a str or an int"))
+    }
+}
+
+/// Like [`stored`], or `None` for an absent value.
+pub fn stored_or_none(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<u8>>> {
+    if value.is_none() { Ok(None) } else { stored(parameter, value).map(Some) }
 }
 
 /// Formats an int or a float for the server, as Python's `repr` does.

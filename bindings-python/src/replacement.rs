@@ -32,14 +32,14 @@ impl Replacement {
         let mut parts = Vec::with_capacity(items.len() * 2);
         for item in &items {
             match self.kind {
-                Kind::String | Kind::List | Kind::Set => parts.push(convert::bytes("items", &item)?),
+                Kind::String | Kind::List | Kind::Set => parts.push(convert::stored("items", &item)?),
                 Kind::Hash => {
                     let (field, value) = convert::pair("items", &item)?;
-                    parts.extend([convert::bytes("items", &field)?, convert::bytes("items", &value)?]);
+                    parts.extend([convert::stored("items", &field)?, convert::stored("items", &value)?]);
                 }
                 Kind::SortedSet => {
                     let (member, score) = convert::pair("items", &item)?;
-                    parts.extend([convert::bytes("items", &member)?, convert::number("score", &score)?]);
+                    parts.extend([convert::stored("items", &member)?, convert::number("score", &score)?]);
                 }
             }
         }

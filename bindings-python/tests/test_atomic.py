@@ -114,7 +114,7 @@ def test_compare_and_set(run: Run, plain: Any, bed: Bed) -> None:
         plain.rpush("list", "a")
         await refused(compare_and_set("list", "a", "b"), "holds a list")
         await refused(compare_and_set("list", "a", None), "holds a list")
-        for wrong in [("k", None, None), ("", None, "a"), ("k", 1, "a"), ("k", "a", True), ("k", "a", [b"a"])]:
+        for wrong in [("k", None, None), ("", None, "a"), ("k", 1.5, "a"), ("k", "a", True), ("k", "a", [b"a"])]:
             with pytest.raises(InvalidArgumentError):
                 await compare_and_set(*wrong)
 
@@ -481,6 +481,34 @@ def test_a_large_value_is_written_batch_by_batch(run: Run, plain: Any) -> None:
     run(body)
 
 
+def test_integers_are_stored_in_decimal(run: Run, plain: Any) -> None:
+    async def body(atomic: Any) -> None:
+        assert await atomic.compare_and_set("k", None, 0) and await atomic.compare_and_set("k", 0, MIN)
+        assert plain.get("k") == str(MIN)
+        await atomic.fenced_set("k", 7, 1)
+        assert await atomic.decrement_if_at_least("k", 2) == 5
+        for key, kind, items in [("k", "string", 12), ("h", "hash", {1: MAX}), ("l", "list", range(2)), ("z", "sorted_set", {4: 1})]:
+            await atomic.replace(key, kind, items)
+        assert (plain.get("k"), plain.hgetall("h"), plain.lrange("l", 0, -1), plain.zscore("z", "4")) == ("12", {"1": str(MAX)}, ["0", "1"], 1)
+
+    run(body)
+
+
+@pytest.mark.slow
+def test_replace_keeps_its_shadow_key_while_the_source_pauses(url: str, plain: Any) -> None:
+    def items() -> Iterator[int]:
+        yield from range(BATCH)
+        [shadow] = plain.keys("*shadow*")
+        plain.pexpire(shadow, 40_000)
+        while (left := plain.pttl(shadow)) <= 40_000:
+            assert left > 0
+            time.sleep(0.1)
+        yield BATCH
+
+    with Client(url, server_timeout=PATIENT) as client:
+        assert client.atomic().replace("k", "list", items()) == BATCH + 1
+
+
 def test_replace_takes_what_comes_asynchronously(url: str, plain: Any) -> None:
     async def main() -> None:
         async def items(end: int, error: Exception | None = None) -> AsyncIterator[str]:
@@ -556,7 +584,7 @@ def test_a_fenced_value_refuses_a_smaller_token(run: Run, plain: Any) -> None:
 def test_wrong_arguments_are_refused_before_anything_is_sent(run: Run, bed: Bed) -> None:
     wrong: list[tuple[str, tuple[Any, ...], dict[str, Any], str]] = [
         ("compare_and_set", (b"k", None, "a"), {}, "key"),
-        ("compare_and_set", ("k", 1, "a"), {}, "expected = int"),
+        ("compare_and_set", ("k", 1.0, "a"), {}, "expected = float"),
         ("compare_and_set", ("k", None, "\ud800"), {}, "new = str"),
         ("compare_and_set", ("k", None, bytearray(b"a")), {}, "new = bytearray"),
         ("compare_and_set", ("k", None, "a"), {"ttl": 0}, "ttl"),
@@ -575,10 +603,10 @@ def test_wrong_arguments_are_refused_before_anything_is_sent(run: Run, bed: Bed)
         ("replace", ("k", "set", "members"), {}, "items = str"),
         ("replace", ("k", "list", b"members"), {}, "items = bytes"),
         ("replace", ("k", "set", {"a": "b"}), {}, "items = dict"),
-        ("replace", ("k", "set", ["a", 5]), {}, "items = int"),
+        ("replace", ("k", "set", ["a", 5.0]), {}, "items = float"),
         ("replace", ("k", "hash", ["ab"]), {}, "items = str"),
         ("replace", ("k", "hash", [("a", "b", "c")]), {}, "items = tuple"),
-        ("replace", ("k", "hash", {"a": 5}), {}, "items = int"),
+        ("replace", ("k", "hash", {"a": True}), {}, "items = bool"),
         ("replace", ("k", "sorted_set", {"a": "5"}), {}, "score = str"),
         ("replace", ("k", "sorted_set", {"a": True}), {}, "score = bool"),
         ("replace", ("k", "sorted_set", {"a": float("nan")}), {}, "score"),
@@ -587,7 +615,7 @@ def test_wrong_arguments_are_refused_before_anything_is_sent(run: Run, bed: Bed)
         ("fenced_set", ("k", "v", -1), {}, "fence"),
         ("fenced_set", ("k", "v", 2**53), {}, "fence"),
         ("fenced_set", ("k", "v", 1.0), {}, "fence"),
-        ("fenced_set", ("k", 5, 1), {}, "value = int"),
+        ("fenced_set", ("k", True, 1), {}, "value = bool"),
         ("fenced_update", ([], 1, "return 1"), {}, "keys"),
         ("fenced_update", (5, 1, "return 1"), {}, "keys = int"),
         ("fenced_update", ("k", 1, b"return 1"), {}, "script"),

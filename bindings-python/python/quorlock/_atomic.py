@@ -8,8 +8,8 @@ from . import _quorlock
 from ._base import Duration, ProcessBound
 from ._errors import InvalidArgumentError
 
-Value: TypeAlias = bytes | str
-"""Bytes, or a str as UTF-8."""
+Value: TypeAlias = bytes | str | int
+"""Bytes, a str as UTF-8, or an int in decimal."""
 
 Word: TypeAlias = bytes | str | int | float
 """One word of a command."""
@@ -20,10 +20,10 @@ Reply: TypeAlias = int | bytes | list[Any] | None
 Keys: TypeAlias = str | Iterable[str]
 """One key, or several."""
 
-Pairs: TypeAlias = Mapping[str, Value] | Mapping[bytes, Value] | Iterable[tuple[Value, Value]]
+Pairs: TypeAlias = Mapping[str, Value] | Mapping[bytes, Value] | Mapping[int, Value] | Iterable[tuple[Value, Value]]
 """Fields and their values."""
 
-Scores: TypeAlias = Mapping[str, float] | Mapping[bytes, float] | Iterable[tuple[Value, float]]
+Scores: TypeAlias = Mapping[str, float] | Mapping[bytes, float] | Mapping[int, float] | Iterable[tuple[Value, float]]
 """Members and their scores."""
 
 Progress: TypeAlias = Callable[[int], object]
@@ -42,8 +42,8 @@ class Balances(NamedTuple):
 class BaseAtomic(ProcessBound):
     """Atomic updates of Redis values, from `Client.atomic`. Threads and tasks can share it.
 
-    Keys are used as they are, without the client's prefix. Pass values as bytes or str (UTF-8); they are returned as
-    bytes. A key keeps its TTL unless you pass a new one. These operations are not available on a quorum.
+    Keys are used as they are, without the client's prefix. Pass values as bytes, str (UTF-8) or int; they are returned
+    as bytes. A key keeps its TTL unless you pass a new one. These operations are not available on a quorum.
 
     A write is never resent, so it happens at most once. After UnavailableError, `outcome` says whether it may have
     happened. After Ctrl-C or a cancellation, it may or may not have happened. After ServerRefusedError nothing has
@@ -96,7 +96,9 @@ class BaseAttempts(ProcessBound):
 
 
 def content(kind: str, items: Any) -> Any:
-    """The items of a new value: of a mapping, its pairs; bytes or a str are one piece of a string."""
+    """The items of a new value: of a mapping, its pairs; a single value is one piece of a string."""
+    if kind == "string" and isinstance(items, int):
+        return [items]
     if isinstance(items, (str, bytes)):
         if kind == "string":
             return [items]
