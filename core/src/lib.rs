@@ -88,7 +88,7 @@ pub use backend::registration::{Holder, VERSION};
 pub use backend::value::Value;
 pub use client::builder::ClientBuilder;
 pub use client::{Client, IntoUrls, ServerStatus};
-pub use error::{Error, ErrorKind, LostReason, Outcome, Result, ServerReport};
+pub use error::{Error, ErrorKind, LostReason, Outcome, Result, ServerReport, TransactionOutcome};
 pub use lease::handle::Lease;
 #[cfg(feature = "memory")]
 pub use memory_server::MemoryServer;

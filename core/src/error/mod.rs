@@ -89,6 +89,40 @@ impl Outcome {
     }
 }
 
+/// What became of a [fenced transaction](crate::sql).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum TransactionOutcome {
+    /// The database has confirmed the commit.
+    Committed,
+    /// Nothing was committed.
+    RolledBack,
+    /// It may have committed: the reply was lost, or other code ends the transaction.
+    Unknown,
+}
+
+impl TransactionOutcome {
+    /// Returns `committed`, `rolled back` or `unknown`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            TransactionOutcome::Committed => "committed",
+            TransactionOutcome::RolledBack => "rolled back",
+            TransactionOutcome::Unknown => "unknown",
+        }
+    }
+}
+
+impl std::str::FromStr for TransactionOutcome {
+    type Err = Error;
+
+    fn from_str(name: &str) -> Result<TransactionOutcome> {
+        let all = [TransactionOutcome::Committed, TransactionOutcome::RolledBack, TransactionOutcome::Unknown];
+        let invalid =
+            || Error::invalid("outcome", format_args!("{name:?}"), "must be committed, rolled back or unknown");
+        all.into_iter().find(|outcome| outcome.name() == name).ok_or_else(invalid)
+    }
+}
+
 /// Why a lease was lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[repr(i32)]
@@ -146,6 +180,7 @@ struct Details {
     attempts: u32,
     elapsed: Duration,
     outcome: Option<Outcome>,
+    transaction_outcome: Option<TransactionOutcome>,
     current_fence: Option<u64>,
     deadlock: bool,
     /// Whether the client's metrics already have this error as the outcome of an acquire.
@@ -169,6 +204,7 @@ impl Error {
             attempts: 0,
             elapsed: Duration::ZERO,
             outcome: None,
+            transaction_outcome: None,
             current_fence: None,
             deadlock: false,
             is_counted: false,
@@ -251,6 +287,11 @@ impl Error {
         self
     }
 
+    pub(crate) fn with_transaction_outcome(mut self, outcome: Option<TransactionOutcome>) -> Error {
+        self.0.transaction_outcome = outcome;
+        self
+    }
+
     pub(crate) fn with_deadlock(mut self) -> Error {
         self.0.deadlock = true;
         self
@@ -329,6 +370,11 @@ impl Error {
     pub fn outcome(&self) -> Option<Outcome> {
         self.0.outcome
     }
+
+    /// Returns what became of the lease's latest fenced transaction, for an error about the end of a lease that has had one.
+    pub fn transaction_outcome(&self) -> Option<TransactionOutcome> {
+        self.0.transaction_outcome
+    }
 }
 
 /// The maximum number of characters that a message quotes from an input.
@@ -388,6 +434,10 @@ impl Error {
                 text += &format!("; {server}");
             }
             text.push(')');
+        }
+        // Unknown includes a transaction that is still running, and which this error may be about to roll back.
+        if let Some(outcome) = d.transaction_outcome.filter(|it| *it != TransactionOutcome::Unknown) {
+            text += &format!("; its last fenced transaction was {}", outcome.name());
         }
         text
     }

@@ -5,7 +5,7 @@
 
 use crate::backend::interface::Backend;
 use crate::backend::reply::Response;
-use crate::error::{Error, ErrorKind, LostReason, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::{Event, LastRequest};
@@ -99,5 +99,5 @@ pub(super) async fn store(
         }
     };
     held.handle(Event::LastRequest(found));
-    result.map_err(|error| error.with_lost_reason(held.lost_reason().unwrap_or(LostReason::Expired)))
+    result.map_err(|error| held.as_loss(error))
 }

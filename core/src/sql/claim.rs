@@ -3,9 +3,11 @@
 //! A transaction must not continue on a snapshot from before the previous holder's commit. PostgreSQL and SQLite refuse the claim's write in
 //! that case. MySQL accepts it, so a claim that is not the first statement compares the row in its snapshot with the current one.
 
+use super::block::Block;
 use super::dialect::{Dialect, Failure};
-use super::{rows, statements};
-use crate::error::{Error, ErrorKind, Outcome, Result};
+use super::parameters::{Placeholders, Statement, Values};
+use super::{mysql, rows, statements};
+use crate::error::{Error, ErrorKind, Outcome, Result, TransactionOutcome};
 use crate::lease::handle::Lease;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,14 +19,20 @@ pub const MAX_CLAIM_ATTEMPTS: u32 = 100;
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct ClaimOptions {
-    /// Promises that a transaction is open and has run no statement yet. The claim then skips its checks for autocommit mode and for an
-    /// outdated snapshot.
+    /// Promises that a transaction is open and has run no statement yet. The claim then skips its check for an outdated snapshot, and
+    /// without a `block` also that for an open transaction.
     pub first_statement: bool,
     /// How long to wait for a row that another transaction has locked. It defaults to the connection's lock timeout, or to 10 s if
     /// PostgreSQL has none. MySQL rounds it up to whole seconds.
     pub wait: Option<Duration>,
     /// Asks PostgreSQL to close the connection if this transaction is idle for so long, which frees the row of a frozen holder.
     pub idle_timeout: Option<Duration>,
+    /// Makes the statements constant, so that a driver can prepare them once. Their values are then in [`Claim::parameters`]. By default,
+    /// each statement is complete SQL.
+    pub placeholders: Option<Placeholders>,
+    /// Sets this block's savepoint, with which you can confirm before the commit that the transaction has not ended. MySQL cannot prepare
+    /// that statement, so send those without parameters as text.
+    pub block: Option<Block>,
 }
 
 impl ClaimOptions {
@@ -51,7 +59,7 @@ impl ClaimOptions {
 /// # Errors
 /// - [`Invalid`](crate::ErrorKind::Invalid): the lease is a read lock or a semaphore permit, or its TTL is above 24 h.
 pub fn claim_statement(lease: &Lease, dialect: Dialect) -> Result<String> {
-    Ok(statements::raise(dialect, &rows::ids(lease)?, lease.fence(), None, None))
+    Ok(statements::raise(Values::new(dialect, None), &rows::ids(lease)?, lease.fence(), None, None).sql)
 }
 
 /// How to interpret a statement's result.
@@ -67,8 +75,12 @@ enum Step {
     Fences,
     /// Returns the tokens after MySQL has rejected ours.
     NewerFences,
-    /// SQLite's BEGIN, which must fail.
-    NestedBegin,
+    /// Sets a savepoint in MySQL, which the next statement finds only in a transaction.
+    Savepoint,
+    /// Returns MySQL's autocommit setting. If it is off, every statement is in a transaction.
+    Autocommit,
+    /// Fails in a transaction. If it succeeds, this statement undoes it.
+    MustFail(Option<&'static str>),
 }
 
 /// Claims a lease's rows in an open transaction, through any driver.
@@ -78,10 +90,10 @@ enum Step {
 #[derive(Debug)]
 #[must_use = "the transaction is not fenced until `finish` succeeds"]
 pub struct Claim {
-    dialect: Dialect,
+    values: Values,
     ids: Vec<String>,
     fence: u64,
-    steps: VecDeque<(Step, String)>,
+    steps: VecDeque<(Step, Statement)>,
     snapshot: Vec<i64>,
     error: Option<Error>,
 }
@@ -95,19 +107,31 @@ impl Claim {
     pub fn new(lease: &Lease, dialect: Dialect, options: ClaimOptions) -> Result<Claim> {
         options.validate(dialect)?;
         let (ids, fence) = (rows::ids(lease)?, lease.fence());
+        let values = Values::new(dialect, options.placeholders);
         let mut steps = VecDeque::new();
-        let mut add = |step, sql: &str| steps.push_back((step, sql.to_owned()));
-        let checked = (!options.first_statement).then_some(dialect);
+        let mut add = |step, statement: Statement| steps.push_back((step, statement));
+        let checks_transaction = !options.first_statement || options.block.is_some();
 
-        if let (Dialect::PostgreSql, Some(wait)) = (dialect, options.wait) {
-            add(Step::Execute, &statements::lock_table(wait));
-        }
-        // These statements fail outside a transaction, and take no snapshot.
-        if checked == Some(Dialect::PostgreSql) {
-            add(Step::Execute, "LOCK TABLE quorlock_fences IN ROW EXCLUSIVE MODE");
-        } else if checked == Some(Dialect::MySql) {
-            add(Step::Execute, "SAVEPOINT quorlock_claim");
-            add(Step::Execute, "RELEASE SAVEPOINT quorlock_claim");
+        // The database confirms that a transaction is open before anything is written. These statements take no snapshot.
+        match (dialect, options.block) {
+            (Dialect::PostgreSql, block) => {
+                // Outside a transaction, SAVEPOINT and LOCK TABLE fail, but not the one that is inside `lock_table`.
+                if let Some(block) = block {
+                    add(Step::Execute, block.savepoint().into());
+                }
+                if let Some(wait) = options.wait {
+                    add(Step::Execute, statements::lock_table(wait).into());
+                }
+                if checks_transaction && block.is_none() {
+                    add(Step::Execute, "LOCK TABLE quorlock_fences IN ROW EXCLUSIVE MODE".into());
+                }
+            }
+            (Dialect::MySql, Some(block)) => {
+                add(Step::Execute, block.savepoint().into());
+                add(Step::Execute, block.before_rollback().into());
+            }
+            (Dialect::MySql, None) if checks_transaction => add(Step::Savepoint, "SAVEPOINT quorlock_claim".into()),
+            (Dialect::MySql | Dialect::Sqlite, _) => {}
         }
         let timeout = options.wait.and_then(|wait| match dialect {
             Dialect::PostgreSql => None,
@@ -119,27 +143,36 @@ impl Claim {
             Dialect::Sqlite => Some(("PRAGMA busy_timeout", "PRAGMA busy_timeout", wait.as_millis())),
         });
         if let Some((read, assign, value)) = timeout {
-            add(Step::SaveTimeout(assign), read);
-            add(Step::Execute, &format!("{assign} = {value}"));
+            add(Step::SaveTimeout(assign), read.into());
+            add(Step::Execute, format!("{assign} = {value}").into());
         }
-        if checked == Some(Dialect::MySql) {
+        // SQLite's check waits for other writers, so it follows the timeout.
+        if dialect == Dialect::Sqlite && checks_transaction {
+            add(Step::Execute, statements::empty_write().into());
+            add(Step::MustFail(Some("ROLLBACK")), "BEGIN".into());
+            if let Some(block) = options.block {
+                add(Step::Execute, block.savepoint().into());
+            }
+        }
+        if dialect == Dialect::MySql && !options.first_statement {
             // The lock comes first, so that a transaction without a snapshot takes one only after the wait.
-            add(Step::Execute, &statements::lock_unchanged(&ids, fence));
-            add(Step::SnapshotVersions, &statements::read("claimed_at", &ids, ""));
-            add(Step::CurrentVersions, &statements::read("claimed_at", &ids, "FOR UPDATE"));
+            add(Step::Execute, statements::lock_unchanged(values.clone(), &ids, fence));
+            add(Step::SnapshotVersions, statements::read(values.clone(), "claimed_at", &ids, ""));
+            add(Step::CurrentVersions, statements::read(values.clone(), "claimed_at", &ids, "FOR UPDATE"));
         }
-        let raise = statements::raise(dialect, &ids, fence, options.wait, options.idle_timeout);
-        add(if dialect == Dialect::MySql { Step::Execute } else { Step::Fences }, &raise);
-        if checked == Some(Dialect::Sqlite) {
-            // This check comes last, because Python's driver begins its transaction only at the first write.
-            add(Step::NestedBegin, "BEGIN");
-        }
-        Ok(Claim { dialect, ids, fence, steps, snapshot: Vec::new(), error: None })
+        let raise = statements::raise(values.clone(), &ids, fence, options.wait, options.idle_timeout);
+        add(if dialect == Dialect::MySql { Step::Execute } else { Step::Fences }, raise);
+        Ok(Claim { values, ids, fence, steps, snapshot: Vec::new(), error: None })
     }
 
     /// Returns the statement to run now, or `None` if it is time to call [`finish`](Claim::finish).
     pub fn statement(&self) -> Option<&str> {
-        self.steps.front().map(|(_, sql)| sql.as_str())
+        self.steps.front().map(|(_, statement)| statement.sql.as_str())
+    }
+
+    /// Returns the values of that statement's [placeholders](ClaimOptions::placeholders), in order. Bind them as strings.
+    pub fn parameters(&self) -> &[String] {
+        self.steps.front().map_or(&[], |(_, statement)| &statement.parameters)
     }
 
     /// Reports that the statement succeeded. `values` has the first column of each row that it returned.
@@ -148,7 +181,7 @@ impl Claim {
         match (step, values.iter().max().and_then(|&max| u64::try_from(max).ok())) {
             (Step::Execute | Step::CleanUp, _) => {}
             (Step::SaveTimeout(assign), Some(saved)) => {
-                self.steps.push_back((Step::CleanUp, format!("{assign} = {saved}")))
+                self.steps.push_back((Step::CleanUp, format!("{assign} = {saved}").into()))
             }
             (Step::SnapshotVersions, _) => self.snapshot = values.to_vec(),
             (Step::CurrentVersions, _) if values.len() == self.ids.len() => {
@@ -160,8 +193,13 @@ impl Claim {
             (Step::Fences | Step::NewerFences, Some(fence)) if fence > self.fence => {
                 self.stop(Error::stale(self.fence, fence))
             }
-            (Step::NestedBegin, _) => {
-                self.steps.push_front((Step::CleanUp, "ROLLBACK".into()));
+            (Step::Savepoint, _) => self.steps.push_front((Step::Execute, "RELEASE SAVEPOINT quorlock_claim".into())),
+            (Step::Autocommit, Some(0)) => {}
+            (Step::Autocommit, _) => self.steps.push_front((Step::MustFail(None), mysql::TRANSACTION_PROBE.into())),
+            (Step::MustFail(undo), _) => {
+                if let Some(undo) = undo {
+                    self.steps.push_front((Step::CleanUp, undo.into()));
+                }
                 self.stop(cannot(ErrorKind::Invalid, NO_TRANSACTION));
             }
             _ => self.stop(cannot(ErrorKind::Refused, UNEXPECTED_ROWS)),
@@ -174,16 +212,22 @@ impl Claim {
     /// way, continue with the next statement, which may restore a setting.
     pub fn failed(&mut self, code: &str, message: &str) -> bool {
         let step = self.steps.pop_front().map(|(step, _)| step);
-        let (kind, reason) = match self.dialect.classify(code, message) {
-            Some(Failure::InTransaction) if step == Some(Step::NestedBegin) => return true,
+        let (kind, reason) = match self.values.dialect.classify(code, message) {
+            Some(Failure::InTransaction) if matches!(step, Some(Step::MustFail(_))) => return true,
+            // The driver prepares every statement. The other check provokes an error, which ORMs log, so it is not the first choice.
+            Some(Failure::NotPreparable) if step == Some(Step::Savepoint) => {
+                self.steps.push_front((Step::Autocommit, "SELECT CAST(@@autocommit AS SIGNED)".into()));
+                return true;
+            }
             Some(Failure::Overflow) if step == Some(Step::Execute) => {
-                self.steps.push_front((Step::NewerFences, statements::read("fence", &self.ids, "FOR UPDATE")));
+                let read = statements::read(self.values.clone(), "fence", &self.ids, "FOR UPDATE");
+                self.steps.push_front((Step::NewerFences, read));
                 return true;
             }
             Some(Failure::MissingTable) => (ErrorKind::Refused, MISSING_TABLE),
             Some(Failure::LockTimeout) => (ErrorKind::Busy, LOCK_TIMEOUT),
             Some(Failure::Conflict) => (ErrorKind::Conflict, CONFLICT),
-            Some(Failure::NoTransaction) => (ErrorKind::Invalid, NO_TRANSACTION),
+            Some(Failure::NoTransaction | Failure::NoSavepoint) => (ErrorKind::Invalid, NO_TRANSACTION),
             _ => {
                 self.stop(cannot(ErrorKind::Refused, message));
                 return false;
@@ -213,15 +257,15 @@ impl Claim {
         match self.error.clone().or_else(unfinished) {
             Some(error) => Err(error.with_name(lease.name()).with_outcome(Outcome::NotApplied)),
             // This rejects a stale lease whose successor's row has been pruned.
-            None => lease.ensure_held(),
+            None => lease.ensure_held().map(|()| lease.record_transaction(TransactionOutcome::Unknown)),
         }
     }
 }
 
 const MISSING_TABLE: &str = "the table quorlock_fences does not exist; create it in a migration, or with create_fence_table(db) in Python, \
     createFenceTable(db) in Node.js or sql::create_table_statement in Rust";
-const LOCK_TIMEOUT: &str =
-    "timed out waiting for another transaction that has locked quorlock_fences; an earlier holder may be frozen";
+const LOCK_TIMEOUT: &str = "timed out waiting for another transaction that has locked quorlock_fences; an earlier holder may be frozen, \
+    or an outer transaction of this lease is open on another connection";
 const CONFLICT: &str =
     "it overlaps another transaction, so it may see outdated data; roll back and retry the whole transaction";
 const NO_TRANSACTION: &str =

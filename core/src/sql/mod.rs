@@ -4,14 +4,19 @@
 //! the row has a larger one. The database keeps that row locked until the commit. Transactions under one lock therefore run one at a time
 //! and in token order.
 //!
-//! This module does no I/O. It produces statements without parameters, which you run with your own driver. [`Claim`] also interprets their
-//! results and errors.
+//! This module does no I/O. It produces statements, which you run with your own driver. [`Claim`] also interprets their results and
+//! errors, and [`Block`] confirms that the transaction is still the same before you commit.
 
+mod block;
 mod claim;
 mod dialect;
+pub mod mysql;
+mod parameters;
 mod rows;
 mod statements;
 
+pub use block::{Block, record_outcome};
 pub use claim::{Claim, ClaimOptions, MAX_CLAIM_ATTEMPTS, claim_statement};
 pub use dialect::Dialect;
+pub use parameters::Placeholders;
 pub use statements::{create_table_statement, prune_statement};

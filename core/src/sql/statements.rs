@@ -5,6 +5,7 @@
 //! - `claimed_at` is the database's time in microseconds. Every claim raises it, even with an equal token, so it is also the row's version.
 
 use super::dialect::Dialect;
+use super::parameters::{Statement, Values};
 use super::rows::{DAY, MIN_RETENTION};
 use crate::error::{Error, Result};
 use crate::options::MAX_DURATION;
@@ -13,7 +14,7 @@ use std::time::Duration;
 const DEFAULT_RETENTION: Duration = DAY.saturating_mul(7);
 const INSERT: &str = "INSERT INTO quorlock_fences (id, fence, claimed_at)";
 
-/// Returns the statement that creates the table `quorlock_fences` unless it exists. Run it outside your own transactions.
+/// Returns the statement that creates the table `quorlock_fences` unless it exists. In MySQL, it commits an open transaction.
 pub fn create_table_statement(dialect: Dialect) -> String {
     let create = "CREATE TABLE IF NOT EXISTS quorlock_fences";
     let columns = "fence BIGINT NOT NULL, claimed_at BIGINT NOT NULL";
@@ -66,7 +67,7 @@ fn now(dialect: Dialect) -> &'static str {
     }
 }
 
-fn join(ids: &[String], separator: &str, item: impl Fn(&String) -> String) -> String {
+fn join(ids: &[String], separator: &str, item: impl FnMut(&String) -> String) -> String {
     ids.iter().map(item).collect::<Vec<_>>().join(separator)
 }
 
@@ -79,37 +80,40 @@ pub(super) fn lock_table(wait: Duration) -> String {
     )
 }
 
+/// Returns the rows of an INSERT.
+fn new_rows(values: &mut Values, ids: &[String], fence: u64) -> String {
+    let now = now(values.dialect);
+    join(ids, ", ", |id| format!("({}, {}, {now})", values.text(id), values.integer(fence)))
+}
+
 /// Raises the rows to `fence`. Only PostgreSQL can apply the timeouts within the statement.
 pub(super) fn raise(
-    dialect: Dialect,
+    mut values: Values,
     ids: &[String],
     fence: u64,
     wait: Option<Duration>,
     idle_timeout: Option<Duration>,
-) -> String {
-    let now = now(dialect);
-    let values = || join(ids, ", ", |id| format!("('{id}', {fence}, {now})"));
+) -> Statement {
+    let now = now(values.dialect);
     let on_conflict = |max| {
         format!(
             "ON CONFLICT (id) DO UPDATE SET fence = {max}(quorlock_fences.fence, excluded.fence), \
              claimed_at = {max}(quorlock_fences.claimed_at + 1, excluded.claimed_at) RETURNING fence"
         )
     };
-    match dialect {
+    let sql = match values.dialect {
         // Each part reads the one before it, which fixes their order: save lock_timeout, set it, write, and restore it.
         Dialect::PostgreSql => {
-            let wait = wait.map_or("COALESCE(NULLIF(timeout, '0'), '10s')".into(), |wait| {
-                format!("'{}'", wait.as_millis().max(1))
-            });
-            let idle = idle_timeout.map(|idle| {
-                format!(", set_config('idle_in_transaction_session_timeout', '{}', true)", idle.as_millis())
-            });
+            let (ids, fence) = (join(ids, ", ", |id| values.text(id)), values.integer(fence));
+            let mut millis = |time: Duration| values.text(&time.as_millis().max(1).to_string());
+            let wait = wait.map_or("COALESCE(NULLIF(timeout, '0'), '10s')".into(), &mut millis);
+            let idle = idle_timeout
+                .map(|idle| format!(", set_config('idle_in_transaction_session_timeout', {}, true)", millis(idle)));
             format!(
                 "WITH saved AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout), \
                  claimed AS ({INSERT} SELECT unnest(ARRAY[{ids}]), {fence}, {now} FROM saved \
                  WHERE set_config('lock_timeout', {wait}, true) IS NOT NULL {on_conflict}) \
                  SELECT max(fence) AS fence, set_config('lock_timeout', (SELECT timeout FROM saved), true) AS restored{idle} FROM claimed",
-                ids = join(ids, ", ", |id| format!("'{id}'")),
                 on_conflict = on_conflict("GREATEST"),
                 idle = idle.unwrap_or_default(),
             )
@@ -117,25 +121,38 @@ pub(super) fn raise(
         // MySQL has no RETURNING, and with CLIENT_FOUND_ROWS it counts a rejected row like a new one. An overflow is an error in every
         // sql_mode, so that is how a stale claim fails.
         Dialect::MySql => format!(
-            "{INSERT} VALUES {} ON DUPLICATE KEY UPDATE fence = IF(fence <= {fence}, {fence}, fence + {}), \
+            "{INSERT} VALUES {} ON DUPLICATE KEY UPDATE fence = IF(fence <= {}, {}, fence + {}), \
              claimed_at = GREATEST(claimed_at + 1, {now})",
-            values(),
+            new_rows(&mut values, ids, fence),
+            values.integer(fence),
+            values.integer(fence),
             i64::MAX
         ),
-        Dialect::Sqlite => format!("{INSERT} VALUES {} {}", values(), on_conflict("max")),
-    }
+        Dialect::Sqlite => format!("{INSERT} VALUES {} {}", new_rows(&mut values, ids, fence), on_conflict("max")),
+    };
+    values.finish(sql)
 }
 
 /// Locks the rows in MySQL without changing them, because a transaction sees a row that it has changed whatever its snapshot.
-pub(super) fn lock_unchanged(ids: &[String], fence: u64) -> String {
-    let values = join(ids, ", ", |id| format!("('{id}', {fence}, {})", now(Dialect::MySql)));
-    format!(
-        "{INSERT} VALUES {values} ON DUPLICATE KEY UPDATE fence = IF(fence <= {fence}, fence, fence + {})",
+pub(super) fn lock_unchanged(mut values: Values, ids: &[String], fence: u64) -> Statement {
+    let sql = format!(
+        "{INSERT} VALUES {} ON DUPLICATE KEY UPDATE fence = IF(fence <= {}, fence, fence + {})",
+        new_rows(&mut values, ids, fence),
+        values.integer(fence),
         i64::MAX
-    )
+    );
+    values.finish(sql)
+}
+
+/// Returns a write that changes nothing in SQLite. Python's driver begins its transaction only at the first write.
+pub(super) fn empty_write() -> String {
+    format!("{INSERT} SELECT '', 0, 0 WHERE 0 RETURNING fence")
 }
 
 /// Reads a column in MySQL. With an IN list, the server could scan and lock the rows of other locks.
-pub(super) fn read(column: &str, ids: &[String], locking: &str) -> String {
-    join(ids, " UNION ALL ", |id| format!("(SELECT {column} FROM quorlock_fences WHERE id = '{id}' {locking})"))
+pub(super) fn read(mut values: Values, column: &str, ids: &[String], locking: &str) -> Statement {
+    let select =
+        |id: &String| format!("(SELECT {column} FROM quorlock_fences WHERE id = {} {locking})", values.text(id));
+    let sql = join(ids, " UNION ALL ", select);
+    values.finish(sql)
 }

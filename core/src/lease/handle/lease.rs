@@ -1,10 +1,10 @@
 //! [`Lease`], and what a holder can do while it has one.
 
 use super::reentrancy::Level;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, TransactionOutcome};
 use crate::lease::holding::{HeldLock, machine::Event};
 use crate::options::HolderId;
-use crate::runtime::{self, ProcessLocal};
+use crate::runtime::{self, ProcessLocal, sync::Locked};
 use futures_util::future::try_join_all;
 use std::sync::{Arc, OnceLock};
 use std::{fmt, mem::ManuallyDrop, time::Duration};
@@ -119,6 +119,13 @@ impl Lease {
 
     pub(crate) fn locks(&self) -> impl Iterator<Item = &Arc<HeldLock>> + Clone {
         std::iter::once(&*self.lock).chain(self.others.iter())
+    }
+
+    /// Keeps the outcome of a fenced transaction, which the lease's errors then report.
+    pub(crate) fn record_transaction(&self, outcome: TransactionOutcome) {
+        if !self.is_inherited() {
+            self.locks().for_each(|lock| *lock.last_transaction.locked() = Some(outcome));
+        }
     }
 
     /// Returns the lock's name, or the first name of a multi-lock. See [`Lease::names`].

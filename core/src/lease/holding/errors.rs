@@ -26,6 +26,12 @@ impl HeldLock {
         self.first_lost().describe_loss(self.lost_reason().unwrap_or(LostReason::Expired))
     }
 
+    /// Adds what the lease knows to a Lost error that a request has found.
+    pub(crate) fn as_loss(self: &Arc<Self>, error: Error) -> Error {
+        let reason = self.lost_reason().unwrap_or(LostReason::Expired);
+        error.with_lost_reason(reason).with_transaction_outcome(*self.last_transaction.locked())
+    }
+
     fn describe_loss(&self, reason: LostReason) -> Error {
         let validity = self.validity();
         let lost = |what: &str| self.lease_error(ErrorKind::Lost, what).with_lost_reason(reason);
@@ -90,6 +96,7 @@ impl HeldLock {
     /// Creates the error `lease on "NAME" WHAT`.
     fn lease_error(&self, kind: ErrorKind, what: &str) -> Error {
         self.named(Error::about(kind, "lease on".to_owned(), format_args!(" {what}")))
+            .with_transaction_outcome(*self.last_transaction.locked())
     }
 
     /// Adds the lock's name and label to an error.

@@ -4,7 +4,7 @@ use super::loss_callback::{Callback, RunOn};
 use super::machine::{Actions, Custody, End, Event, Free, LeaseState, Validity};
 use super::quorum_view::QuorumView;
 use crate::backend::{keys::Keys, request::Grant};
-use crate::error::{LostReason, ServerReport};
+use crate::error::{LostReason, ServerReport, TransactionOutcome};
 use crate::lease::grant::Granted;
 use crate::lease::registry::{Registered, Registry};
 use crate::options::{HolderId, HolderIds, LockSettings};
@@ -40,6 +40,8 @@ pub(crate) struct HeldLock {
     /// `None` for a single server that has answered every request of the acquire.
     pub(super) quorum: Option<Box<QuorumView>>,
     pub(in crate::lease) callback: Callback,
+    /// What became of the latest fenced transaction, for the lease's errors.
+    pub last_transaction: Mutex<Option<TransactionOutcome>>,
 }
 
 /// The state machine, and the records that none of its decisions depends on.
@@ -113,6 +115,7 @@ impl HeldLock {
             sending: tokio::sync::Mutex::default(),
             quorum,
             callback: Callback::default(),
+            last_transaction: Mutex::default(),
         });
         if let Some((replies, writing)) = pending {
             let lock = lock.clone();
