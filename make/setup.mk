@@ -28,10 +28,9 @@ bindings-node/node_modules/.made: bindings-node/package-lock.json
 	cd bindings-node && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
 	touch $@
 
-# Compiling SQLite takes a minute, and only sql.test.js needs it.
+# Compiling SQLite takes a minute, and only slow tests need it. Two parts of `make test-all` may ask for it concurrently.
 bindings-node/node_modules/.compiled: bindings-node/node_modules/.made
-	cd bindings-node && CFLAGS=-O0 CXXFLAGS=-O0 npm rebuild --loglevel=error
-	touch $@
+	flock $< bash -c '[ $@ -nt $< ] || { (cd bindings-node && CFLAGS=-O0 CXXFLAGS=-O0 npm rebuild --loglevel=error) && touch $@; }'
 
 $(TARGET)/site-tools/.made: site/requirements.txt site/package-lock.json
 	@echo "== documentation tools into $(@D) and site/node_modules"

@@ -17,6 +17,19 @@ $(TARGET)/integrations/.$(PROFILE): $(DIST)/.npm tests/integrations/package-lock
 	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
 	@touch $@
 
+# The ORMs that fenced transactions are tested with. Only slow tests use them.
+$(TARGET)/orms/.made: tests/integrations/orms/package-lock.json tests/integrations/orms/requirements.txt | $(TOOLS)/.made
+	@rm -rf $(@D) && mkdir -p $(@D) && cp tests/integrations/orms/package*.json $(@D)
+	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --target $(@D)/python -r tests/integrations/orms/requirements.txt
+	@touch $@
+
+$(TARGET)/orms/.$(PROFILE): $(DIST)/.npm $(TARGET)/orms/.made
+	@find $(@D) -maxdepth 1 -type f -name '.*' ! -name .made -delete
+	@rm -rf $(@D)/node_modules/quorlock && mkdir $(@D)/node_modules/quorlock
+	tar -xzf $(DIST)/*.tgz --strip-components 1 -C $(@D)/node_modules/quorlock
+	@touch $@
+
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.
 PYTEST := env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup
 PYTEST_NEEDS := setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
@@ -39,7 +52,7 @@ test-python-slow: $(PYTEST_NEEDS) setup-databases ## the rest of test-python
 OUTSIDE_NEEDS := $(PYTEST_NEEDS) setup-databases $(TARGET)/programs/.made
 BACKENDS_NEED := $(OUTSIDE_NEEDS) mysql-servers setup-curator
 CLI_NEEDS := $(OUTSIDE_NEEDS) $(TARGET)/integrations/.$(PROFILE)
-INTEGRATIONS_NEED := $(CLI_NEEDS) $(BUILT)/libquorlock.so
+INTEGRATIONS_NEED := $(CLI_NEEDS) $(BUILT)/libquorlock.so $(TARGET)/orms/.$(PROFILE) bindings-node/node_modules/.compiled mysql-servers
 PYTEST_SUITES := $(PYTEST) --timeout 240
 
 .PHONY: test-backends test-cli test-integrations

@@ -64,6 +64,9 @@ fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     exception.setattr(intern!(py, "attempts"), error.attempts())?;
     exception.setattr(intern!(py, "elapsed"), error.elapsed().as_secs_f64())?;
     exception.setattr(intern!(py, "outcome"), error.outcome().map(|outcome| outcome.name()))?;
+    if let Some(outcome) = error.transaction_outcome() {
+        exception.setattr(intern!(py, "transaction_outcome"), outcome.name())?;
+    }
     if let Some(fence) = error.current_fence() {
         exception.setattr(intern!(py, "current_fence"), fence)?;
     }

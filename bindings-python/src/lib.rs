@@ -62,7 +62,6 @@ fn _quorlock(module: &Bound<'_, PyModule>) -> PyResult<()> {
     errors::classes(module.py())?;
     module.add("VERSION", quorlock::VERSION)?;
     module.add("MAX_KEYS", quorlock::limits::MAX_KEYS)?;
-    module.add("MAX_CLAIM_ATTEMPTS", quorlock::sql::MAX_CLAIM_ATTEMPTS)?;
     module.add("MAX_RESULT_BYTES", quorlock::MAX_RESULT_BYTES)?;
     module.add("BOUNDS_MS", quorlock::Histogram::BOUNDS_MS)?;
     module.add_function(wrap_pyfunction!(shutdown::begin_ending, module)?)?;
@@ -71,9 +70,7 @@ fn _quorlock(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(in_main_interpreter, module)?)?;
     module.add_function(wrap_pyfunction!(command_line, module)?)?;
     module.add_function(wrap_pyfunction!(credentials::next_credentials_request, module)?)?;
-    module.add_function(wrap_pyfunction!(sql::create_table_statement, module)?)?;
-    module.add_function(wrap_pyfunction!(sql::prune_statement, module)?)?;
-    module.add_class::<sql::Claim>()?;
+    sql::register(module)?;
     module.add_class::<credentials::Request>()?;
     module.add_class::<client::Client>()?;
     module.add_class::<lock::Lock>()?;

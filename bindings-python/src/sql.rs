@@ -6,6 +6,20 @@ use pyo3::prelude::*;
 use quorlock::sql;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// Adds this file's items to the module.
+pub fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add("MAX_CLAIM_ATTEMPTS", sql::MAX_CLAIM_ATTEMPTS)?;
+    module.add("MYSQL_AUTOCOMMIT_OFF", sql::mysql::AUTOCOMMIT_OFF)?;
+    module.add("MYSQL_AUTOCOMMIT_ON", sql::mysql::AUTOCOMMIT_ON)?;
+    module.add("MYSQL_TRANSACTION_PROBE", sql::mysql::TRANSACTION_PROBE)?;
+    module.add("MYSQL_TRANSACTION_STARTED", sql::mysql::TRANSACTION_STARTED)?;
+    module.add_function(wrap_pyfunction!(create_table_statement, module)?)?;
+    module.add_function(wrap_pyfunction!(prune_statement, module)?)?;
+    module.add_function(wrap_pyfunction!(record_transaction_outcome, module)?)?;
+    module.add_class::<Claim>()?;
+    module.add_class::<SqlBlock>()
+}
+
 /// See `quorlock::sql::Claim`.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Claim(Mutex<sql::Claim>);
@@ -25,17 +39,27 @@ impl Claim {
         first_statement: bool,
         wait: Bound<'_, PyAny>,
         idle_timeout: Bound<'_, PyAny>,
+        placeholders: Option<&str>,
+        block: Option<&SqlBlock>,
     ) -> PyResult<Claim> {
         let mut options = sql::ClaimOptions::default();
         options.first_statement = first_statement;
         options.wait = convert::duration_or_none("wait", &wait)?;
         options.idle_timeout = convert::duration_or_none("idle_timeout", &idle_timeout)?;
-        let claim = dialect.parse().and_then(|dialect| sql::Claim::new(&lease.core(), dialect, options));
+        options.block = block.map(|block| block.0);
+        let claim = placeholders.map(str::parse).transpose().and_then(|placeholders| {
+            options.placeholders = placeholders;
+            sql::Claim::new(&lease.core(), dialect.parse()?, options)
+        });
         claim.map(|claim| Claim(claim.into())).map_err(|error| errors::to_python(wait.py(), error))
     }
 
     fn statement(&self) -> Option<String> {
         self.core().statement().map(str::to_owned)
+    }
+
+    fn parameters(&self) -> Vec<String> {
+        self.core().parameters().to_vec()
     }
 
     fn succeeded(&self, values: Vec<i64>) {
@@ -52,15 +76,55 @@ impl Claim {
     }
 }
 
+/// See `quorlock::sql::Block`.
+#[pyclass(frozen, module = "quorlock._quorlock")]
+pub struct SqlBlock(sql::Block);
+
+#[pymethods]
+impl SqlBlock {
+    #[new]
+    fn new(py: Python<'_>, dialect: &str, depth: u32) -> PyResult<SqlBlock> {
+        let dialect = dialect.parse().map_err(|error| errors::to_python(py, error))?;
+        Ok(SqlBlock(sql::Block::new(dialect, depth)))
+    }
+
+    fn before_commit(&self) -> String {
+        self.0.before_commit()
+    }
+
+    fn before_rollback(&self) -> String {
+        self.0.before_rollback()
+    }
+
+    fn failed(&self, py: Python<'_>, code: &str, message: &str) -> Option<Py<PyAny>> {
+        self.0.failed(code, message).map(|error| errors::to_python(py, error).into_value(py).into_any())
+    }
+
+    fn outcome_after_end(&self, code: &str) -> &'static str {
+        self.0.outcome_after_end(code).name()
+    }
+
+    fn outcome_of_failed_commit(&self, code: &str) -> &'static str {
+        self.0.outcome_of_failed_commit(code).name()
+    }
+}
+
+/// See `quorlock::sql::record_outcome`.
+#[pyfunction]
+fn record_transaction_outcome(py: Python<'_>, lease: &Lease, outcome: &str) -> PyResult<()> {
+    let record = |outcome| sql::record_outcome(&lease.core(), outcome);
+    outcome.parse().map(record).map_err(|error| errors::to_python(py, error))
+}
+
 /// See `quorlock::sql::create_table_statement`.
 #[pyfunction]
-pub fn create_table_statement(py: Python<'_>, dialect: &str) -> PyResult<String> {
+fn create_table_statement(py: Python<'_>, dialect: &str) -> PyResult<String> {
     dialect.parse().map(sql::create_table_statement).map_err(|error| errors::to_python(py, error))
 }
 
 /// See `quorlock::sql::prune_statement`.
 #[pyfunction]
-pub fn prune_statement(py: Python<'_>, dialect: &str, older_than: Bound<'_, PyAny>) -> PyResult<String> {
+fn prune_statement(py: Python<'_>, dialect: &str, older_than: Bound<'_, PyAny>) -> PyResult<String> {
     let age = convert::duration_or_none("older_than", &older_than)?;
     dialect.parse().and_then(|dialect| sql::prune_statement(dialect, age)).map_err(|error| errors::to_python(py, error))
 }

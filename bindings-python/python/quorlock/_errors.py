@@ -1,6 +1,6 @@
 """The exceptions. Each says what the caller should do; a new one exists only where that differs."""
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Literal
 
 
 class QuorlockError(Exception):
@@ -23,6 +23,8 @@ class QuorlockError(Exception):
     """Whether a failed write took effect. It is `"not applied"`, `"unknown"`, or `"partly applied"` if only some
     commands of a transaction ran.
     """
+    transaction_outcome: Literal["committed", "rolled back", "unknown"] | None = None
+    """What became of the fenced transaction that this error has left, or else of the lease's latest one."""
 
     def __init__(
         self,

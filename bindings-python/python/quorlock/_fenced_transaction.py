@@ -2,20 +2,16 @@
 
 from contextlib import AsyncExitStack
 from types import TracebackType
-from typing import Generic, TypeVar
+from typing import Generic, Literal, TypeVar
 
 from . import _quorlock
 from ._base import BaseLease, Duration
 from ._errors import ConflictError, InvalidArgumentError, QuorlockError
-from ._sql_adapters import IN_TRANSACTION, Adapter, adapt, complete, error_code, noting_failed_rollback, refuse
+from ._sql_adapters import IN_TRANSACTION, Adapter, Executor, complete, error_code, noting_failed_rollback, refuse
+from ._sql_block import SqlBlock, report
+from ._sql_detection import adapt, executor
 
 _Db = TypeVar("_Db")
-
-NO_SUCH_SAVEPOINT = {"postgresql": ("3B001", "25P01"), "mysql": ("1305",), "sqlite": ("1",)}
-ENDED_EARLY = (
-    "cannot commit: the fenced transaction ended inside its block, so later statements were not fenced; "
-    "do not commit or roll back there, and in MySQL do not run DDL or catch a deadlock"
-)
 
 _open_transactions: dict[int, AsyncExitStack] = {}
 """By the connection's ID. A driver reports a transaction only after BEGIN has returned, which is too late for a concurrent caller."""
@@ -24,47 +20,48 @@ _open_transactions: dict[int, AsyncExitStack] = {}
 class _Claim:
     """The validated arguments of a claim."""
 
-    def __init__(self, adapter: Adapter, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None) -> None:
+    def __init__(self, db: Executor, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None) -> None:
         if not isinstance(lease, BaseLease):
             raise InvalidArgumentError(f"lease = {type(lease).__name__}: must be a Lease or an AsyncLease")
-        self._adapter, self._lease, self._timeouts = adapter, lease._native, (wait, idle_timeout)
-        self._prepare(first_statement=True)  # Fails for invalid arguments before anything is sent.
+        self._db, self.lease, self._timeouts = db, lease._native, (wait, idle_timeout)
+        self._prepare(True, None)  # Fails for invalid arguments before anything is sent.
+        db.before_claim()
 
-    def _prepare(self, first_statement: bool) -> _quorlock.Claim:
-        return _quorlock.Claim(self._lease, self._adapter.dialect, first_statement, *self._timeouts)
+    def _prepare(self, first_statement: bool, block: _quorlock.SqlBlock | None) -> _quorlock.Claim:
+        return _quorlock.Claim(self.lease, self._db.dialect, first_statement, *self._timeouts, self._db.placeholders, block)
 
-    async def run(self, first_statement: bool) -> None:
-        self._adapter.forget_loaded_objects()
-        claim = self._prepare(first_statement)
+    async def run(self, first_statement: bool = False, block: _quorlock.SqlBlock | None = None) -> None:
+        claim = self._prepare(first_statement, block)
         unexpected = None
         while (statement := claim.statement()) is not None:
             try:
-                claim.succeeded((await self._adapter.run(statement)).first_column)
+                claim.succeeded((await self._db.run(statement, claim.parameters())).first_column)
             except Exception as error:
-                if not claim.failed(error_code(error, self._adapter.dialect), str(error)):
+                if not claim.failed(error_code(error, self._db.dialect), str(error)):
                     unexpected = unexpected or error
         if unexpected is not None:
             raise unexpected
-        claim.finish(self._lease)
+        claim.finish(self.lease)
+        self._db.after_claim()
 
-    async def begin(self) -> AsyncExitStack:
-        """Begin a fenced transaction, and return the stack that ends it."""
-        attempts = 1
-        while True:
-            stack, is_new = AsyncExitStack(), False
-            try:
-                is_new = await _begin(self._adapter, stack)
-                await self.run(is_new)
-                await _check_before_commit(self._adapter, stack)
-                return stack
-            except BaseException as error:
-                with noting_failed_rollback(error):
-                    await stack.__aexit__(type(error), error, error.__traceback__)
-                if isinstance(error, QuorlockError):
-                    error.attempts = attempts
-                if not (is_new and isinstance(error, ConflictError) and attempts < _quorlock.MAX_CLAIM_ATTEMPTS):
-                    raise
-            attempts += 1
+
+async def _begin_fenced(adapter: Adapter, claim: _Claim) -> SqlBlock:
+    attempts = 1
+    while True:
+        stack, is_new = AsyncExitStack(), False
+        try:
+            is_new = await _begin(adapter, stack)
+            savepoint = _quorlock.SqlBlock(adapter.dialect, adapter.depth())
+            await claim.run(is_new, savepoint)
+            return SqlBlock(adapter, savepoint, stack)
+        except BaseException as error:
+            with noting_failed_rollback(error):
+                await stack.__aexit__(type(error), error, error.__traceback__)
+            if isinstance(error, QuorlockError):
+                error.attempts = attempts
+            if not (is_new and isinstance(error, ConflictError) and attempts < _quorlock.MAX_CLAIM_ATTEMPTS):
+                raise
+        attempts += 1
 
 
 async def _begin(adapter: Adapter, stack: AsyncExitStack) -> bool:
@@ -75,31 +72,14 @@ async def _begin(adapter: Adapter, stack: AsyncExitStack) -> bool:
     return await adapter.begin(stack)
 
 
-async def _check_before_commit(adapter: Adapter, stack: AsyncExitStack) -> None:
-    """Make `stack` roll back and raise if the transaction that has claimed is aborted or has ended. A savepoint ends with it."""
-    # Django's blocks nest, and MySQL replaces a savepoint of the same name.
-    savepoint = f"SAVEPOINT quorlock_{id(stack) if adapter.can_nest else 'block'}" if adapter.can_end_unnoticed() else None
-    if savepoint:
-        await adapter.run(savepoint)
-
-    async def check(kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not None or not adapter.will_commit():
-            return
-        if savepoint is None:
-            await adapter.fail_if_aborted()
-            return
-        try:
-            await adapter.run(f"RELEASE {savepoint}")
-        except Exception as error:
-            if error_code(error, adapter.dialect) in NO_SUCH_SAVEPOINT[adapter.dialect]:
-                raise InvalidArgumentError(ENDED_EARLY, outcome="unknown") from None
-            raise
-
-    stack.push_async_exit(check)
-
-
 class FencedTransaction(Generic[_Db]):
     """The context manager that `fenced_transaction` returns. It can be entered once."""
+
+    outcome: Literal["committed", "rolled back", "unknown"] | None = None
+    """`"committed"`, `"rolled back"` or `"unknown"`, or None until the transaction begins.
+
+    It is unknown while the block runs, after a commit without a reply, and if an outer transaction has yet to commit the block.
+    """
 
     def __init__(self, db: _Db, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None) -> None:
         self._db, self._arguments, self._entered = db, (lease, wait, idle_timeout), False
@@ -108,8 +88,18 @@ class FencedTransaction(Generic[_Db]):
         if self._entered:
             raise InvalidArgumentError("this transaction was already entered: call fenced_transaction again")
         self._entered, self._adapter = True, adapt(self._db, is_async=is_async)
-        self._stack = await self._adapter.call(_Claim(self._adapter, *self._arguments).begin())
+        self._claim = _Claim(self._adapter, *self._arguments)
+        self._report("unknown", None)
+        try:
+            self._block = await self._adapter.call(_begin_fenced(self._adapter, self._claim))
+        except BaseException as error:
+            self._report("rolled back", error)
+            raise
         return self._db
+
+    def _report(self, outcome: Literal["committed", "rolled back", "unknown"], error: BaseException | None) -> None:
+        self.outcome = outcome
+        report(outcome, self._claim.lease, error)
 
     def __enter__(self) -> _Db:
         return complete(self._enter(is_async=False))
@@ -121,7 +111,12 @@ class FencedTransaction(Generic[_Db]):
         return await self._enter(is_async=True)
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
-        await self._adapter.call(self._stack.__aexit__(kind, error, traceback))
+        try:
+            await self._adapter.call(self._block.end(error))
+        except BaseException as failure:
+            self._report(self._block.outcome, failure)
+            raise
+        self._report(self._block.outcome, error)
 
 
 def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None) -> FencedTransaction[_Db]:
@@ -130,12 +125,17 @@ def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = Non
         with client.lock("orders/42") as lease, fenced_transaction(db, lease):
             ...
 
-    The block commits when it ends, and rolls back on an exception. Do all your reads inside it, and do not commit or roll back there.
-    Use `async with` for an async connection. Writers that do not use a fenced transaction are not stopped.
+    The block commits when it ends, and rolls back on an exception. Do not commit or roll back there. Every read must reach the database
+    on `db`, after the claim: a replica, a cache or an object that was loaded earlier may be outdated. Use `async with` for an async
+    connection. Writers that do not use a fenced transaction are not stopped.
+
+    An exception that leaves the block, and a later LockLostError of the lease, have a `transaction_outcome`: `"committed"`,
+    `"rolled back"` or `"unknown"`. The returned object has it as `outcome`.
 
     Args:
-        db: A DB-API connection, Django's `connection`, a SQLAlchemy session or connection, or an async connection of psycopg or asyncpg.
-            It must not be in a transaction, except in Django, where the block nests like `atomic`. A session's objects are expired.
+        db: A DB-API connection, Django's `connection`, a peewee database, a SQLAlchemy session or connection, or an async connection
+            of psycopg or asyncpg. A connection must not be in a transaction. Inside `atomic` or a session's `begin`, the block is a
+            savepoint. A transaction that a session has begun by itself ends with the block. A session's objects are read again.
         lease: The lease of a lock, write lock, multi-lock, election or run-once job.
         wait: Timeout in seconds for an earlier transaction to end. Defaults to the connection's lock timeout, or to 10 s if PostgreSQL
             has none.
@@ -146,43 +146,61 @@ def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = Non
         LockLostError: The lease was lost.
         ClosedError: The lease was released.
         LockBusyError: An earlier transaction did not end within `wait`.
-        ConflictError: An outer transaction has an outdated snapshot. Retry that transaction.
+        ConflictError: A transaction that was already open has an outdated snapshot. Retry that transaction.
         ServerRefusedError: The table is missing. See `create_fence_table`.
-        InvalidArgumentError: The lease is shared or has a TTL above 24 h, `db` is in a transaction, or an argument is invalid.
-            It is also raised after a block that ended the transaction itself. What the block committed stays committed.
+        InvalidArgumentError: The lease is shared or has a TTL above 24 h, `db` is in a transaction or cannot begin one, or an
+            argument is invalid. It is also raised after a block in which the transaction ended. What was committed stays committed.
     """
     return FencedTransaction(db, lease, wait, idle_timeout)
 
 
-def claim_fence(db: object, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None) -> None:
+def claim_fence(
+    db: object, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None, dialect: str | None = None
+) -> None:
     """Fence the rest of a transaction that you or your framework will commit. Call it before you read, and roll back if it fails.
 
     The arguments and errors are those of `fenced_transaction`, but it raises InvalidArgumentError if `db` would autocommit the claim.
     Rolling back to an earlier savepoint undoes the claim.
+
+    For any other library, pass a function as `db`, and the `dialect`: `"postgresql"`, `"mysql"`, `"mariadb"` or `"sqlite"`. The function
+    gets complete SQL, must run that in your transaction, and returns the rows or a cursor:
+
+        claim_fence(lambda sql: connection.execute(sql), lease, dialect="postgresql")
     """
-    complete(_Claim(adapt(db, is_async=False), lease, wait, idle_timeout).run(first_statement=False))
+    complete(_Claim(executor(db, dialect, is_async=False), lease, wait, idle_timeout).run())
 
 
-async def claim_fence_async(db: object, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None) -> None:
-    """Like `claim_fence`, for an async connection or session."""
-    adapter = adapt(db, is_async=True)
-    await adapter.call(_Claim(adapter, lease, wait, idle_timeout).run(first_statement=False))
+async def claim_fence_async(
+    db: object, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None, dialect: str | None = None
+) -> None:
+    """Like `claim_fence`, for an async connection, session or function."""
+    adapter = executor(db, dialect, is_async=True)
+    await adapter.call(_Claim(adapter, lease, wait, idle_timeout).run())
 
 
 def create_fence_table(db: object) -> None:
-    """Create the table `quorlock_fences` unless it exists, and commit.
+    """Create the table `quorlock_fences` unless it exists, and commit. In an open transaction, such as a migration's, it does not commit.
 
     Raises:
-        InvalidArgumentError: `db` is in a transaction.
+        InvalidArgumentError: MySQL would commit the statements of an open transaction.
     """
-    adapter = adapt(db, is_async=False)
-    complete(_run_and_commit(adapter, _quorlock.create_table_statement(adapter.dialect)))
+    complete(_create(adapt(db, is_async=False)))
 
 
 async def create_fence_table_async(db: object) -> None:
     """Like `create_fence_table`, for an async connection or session."""
     adapter = adapt(db, is_async=True)
-    await adapter.call(_run_and_commit(adapter, _quorlock.create_table_statement(adapter.dialect)))
+    await adapter.call(_create(adapter))
+
+
+async def _create(adapter: Adapter) -> None:
+    statement = _quorlock.create_table_statement(adapter.dialect)
+    if not await adapter.in_transaction():
+        await _run_and_commit(adapter, statement)
+    elif await adapter.mysql_has_started():
+        refuse(adapter.db, "is in a transaction, which MySQL's CREATE TABLE would commit: commit first, or use Alembic's autocommit_block()")
+    else:
+        await adapter.run(statement)
 
 
 def prune_fences(db: object, *, older_than: Duration | None = None) -> int:
@@ -206,16 +224,15 @@ async def prune_fences_async(db: object, *, older_than: Duration | None = None) 
 
 async def _prune(adapter: Adapter, older_than: Duration | None) -> int:
     statement, total = _quorlock.prune_statement(adapter.dialect, older_than), 0
+    if await adapter.in_transaction():
+        refuse(adapter.db, "is in a transaction: prune the fence table outside it")
     while (deleted := await _run_and_commit(adapter, statement)) > 0:
         total += deleted
     return total
 
 
 async def _run_and_commit(adapter: Adapter, statement: str) -> int:
-    # MySQL's CREATE TABLE would commit the outer transaction.
-    if adapter.would_join():
-        refuse(adapter.db, "is in a transaction: create and prune the fence table outside it")
     async with AsyncExitStack() as stack:
         await _begin(adapter, stack)
-        count = await adapter.count(statement)
+        count = (await adapter.run(statement)).rowcount
     return count

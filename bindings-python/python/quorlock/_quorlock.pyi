@@ -22,11 +22,16 @@ __all__ = [
     "MAX_CLAIM_ATTEMPTS",
     "MAX_KEYS",
     "MAX_RESULT_BYTES",
+    "MYSQL_AUTOCOMMIT_OFF",
+    "MYSQL_AUTOCOMMIT_ON",
+    "MYSQL_TRANSACTION_PROBE",
+    "MYSQL_TRANSACTION_STARTED",
     "VERSION",
     "Atomic",
     "Attempts",
     "Call",
     "Claim",
+    "SqlBlock",
     "Client",
     "CredentialsRequest",
     "Election",
@@ -53,6 +58,7 @@ __all__ = [
     "in_main_interpreter",
     "next_credentials_request",
     "prune_statement",
+    "record_transaction_outcome",
     "release_after_finalization",
     "release_on_signal",
 ]
@@ -61,6 +67,10 @@ BOUNDS_MS: list[int]
 MAX_CLAIM_ATTEMPTS: int
 MAX_KEYS: int
 MAX_RESULT_BYTES: int
+MYSQL_AUTOCOMMIT_OFF: str
+MYSQL_AUTOCOMMIT_ON: str
+MYSQL_TRANSACTION_PROBE: str
+MYSQL_TRANSACTION_STARTED: str
 VERSION: str
 
 def begin_ending(running_threads: list[int]) -> None: ...
@@ -68,6 +78,7 @@ def command_line(words: list[str], launcher: list[str]) -> int: ...
 def create_table_statement(dialect: str) -> str: ...
 def in_main_interpreter() -> bool: ...
 def prune_statement(dialect: str, older_than: Duration | None) -> str: ...
+def record_transaction_outcome(lease: Lease, outcome: str) -> None: ...
 def release_after_finalization() -> None: ...
 def release_on_signal() -> None: ...
 
@@ -81,12 +92,29 @@ class Call(Generic[_T]):
 @final
 class Claim:
     def __new__(
-        cls, lease: Lease, dialect: str, first_statement: bool, wait: Duration | None, idle_timeout: Duration | None
+        cls,
+        lease: Lease,
+        dialect: str,
+        first_statement: bool,
+        wait: Duration | None,
+        idle_timeout: Duration | None,
+        placeholders: str | None,
+        block: SqlBlock | None,
     ) -> Claim: ...
     def statement(self) -> str | None: ...
+    def parameters(self) -> list[str]: ...
     def succeeded(self, values: list[int]) -> None: ...
     def failed(self, code: str, message: str) -> bool: ...
     def finish(self, lease: Lease) -> None: ...
+
+@final
+class SqlBlock:
+    def __new__(cls, dialect: str, depth: int) -> SqlBlock: ...
+    def before_commit(self) -> str: ...
+    def before_rollback(self) -> str: ...
+    def failed(self, code: str, message: str) -> Exception | None: ...
+    def outcome_after_end(self, code: str) -> Literal["rolled back", "unknown"]: ...
+    def outcome_of_failed_commit(self, code: str) -> Literal["rolled back", "unknown"]: ...
 
 @final
 class Client:

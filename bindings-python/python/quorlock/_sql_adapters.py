@@ -1,22 +1,22 @@
-"""One interface to the drivers and ORMs that fenced transactions support. It imports none that the program does not use.
+"""One interface to what fenced transactions run on, and its implementations for drivers. It imports none of them.
 
 All methods are coroutines, so that blocking and async callers share one implementation. Those of a blocking adapter never suspend.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Iterator
-from contextlib import AsyncExitStack, closing, contextmanager
-from inspect import iscoroutinefunction
-from typing import Any, NamedTuple, NoReturn, TypeVar, cast
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, closing, contextmanager, suppress
+from inspect import isawaitable, iscoroutine
+from typing import Any, Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
 
-from ._dbapi import IN_ERROR, _driver, _is_autocommitting, _only, _plain_row
+from . import _quorlock
+from ._dbapi import LEGACY, _is_autocommitting, _only, _plain_row
 from ._errors import InvalidArgumentError
 
 _T = TypeVar("_T")
 
 IN_TRANSACTION = "is already in a transaction: commit or roll back first, or use claim_fence to fence that transaction"
-UNSUPPORTED = "must be a connection or session for PostgreSQL, MySQL, MariaDB or SQLite, not a pool, an engine or a cursor"
-ER_CANT_CHANGE_TX_CHARACTERISTICS = "1568"
+IS_ASYNC = "is async: use `async with fenced_transaction(...)` and the functions that end in _async"
 
 
 class Result(NamedTuple):
@@ -24,99 +24,147 @@ class Result(NamedTuple):
     rowcount: int
 
 
-class Adapter(ABC):
-    """A caller's connection or session."""
+class CommitObserver(Protocol):
+    """What an ORM reports if it commits at another time than the block's end."""
+
+    async def before_commit(self) -> None: ...
+
+    def committed(self) -> None: ...
+
+
+class Executor(ABC):
+    """What a claim needs."""
 
     is_async = False
-    can_nest = False
+    placeholders: str | None = None
+    """The marker of a statement's first parameter, or None if statements must be complete SQL."""
 
     def __init__(self, db: Any, dialect: str) -> None:
         self.db, self.dialect = db, dialect
 
     @abstractmethod
-    async def run(self, statement: str) -> Result:
-        """Execute a statement without parameters."""
-
-    @abstractmethod
-    async def begin(self, stack: AsyncExitStack) -> bool:
-        """Begin a transaction that ends with `stack`. Return True if it is certain to be a new one that has run no statement."""
-
-    async def count(self, statement: str) -> int:
-        """Execute a write, and return the number of affected rows."""
-        return (await self.run(statement)).rowcount
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
+        """Execute a statement."""
 
     async def call(self, work: Coroutine[Any, Any, _T]) -> _T:
         """Await a coroutine that uses this adapter."""
         return await work
 
-    def would_join(self) -> bool:
-        """Whether `begin` would continue an outer transaction, which it does not commit."""
-        return False
-
-    def can_end_unnoticed(self) -> bool:
-        """Whether a block can end its transaction and continue in another. In MySQL, a deadlock or DDL does that."""
-        return self.dialect == "mysql"
-
-    def will_commit(self) -> bool:
-        """Whether the ORM still intends to commit when the block ends."""
-        return True
-
-    def driver_connection(self) -> Any:
-        return self.db
-
-    async def fail_if_aborted(self) -> None:
-        """After a caught error, PostgreSQL silently turns COMMIT into ROLLBACK, but it refuses any other statement."""
-        info = getattr(self.driver_connection(), "info", None)  # Only psycopg and psycopg2 report the status.
-        if self.dialect == "postgresql" and getattr(info, "transaction_status", IN_ERROR) == IN_ERROR:
-            await self.run("SELECT 1")
-
-    def forget_loaded_objects(self) -> None:
-        """Make an ORM read its objects again."""
+    def before_claim(self) -> None:
+        """Refuse, before anything is sent, if an ORM would write values that it has read before the claim."""
         return None
 
-    async def in_mysql_transaction(self) -> bool:
-        """Ask the server, because the drivers do not notice a transaction that has only read."""
+    def after_claim(self) -> None:
+        """Make an ORM's next reads reach the connection that has claimed."""
+        return None
+
+
+class Function(Executor):
+    """A caller's function that runs complete SQL."""
+
+    def __init__(self, query: Callable[[str], Any], dialect: str, is_async: bool) -> None:
+        super().__init__(query, dialect)
+        self.is_async = is_async
+
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
+        rows = await self._resolved(self.db(statement))
+        if hasattr(rows, "fetchall"):
+            has_rows = getattr(rows, "description", None) or getattr(rows, "returns_rows", False)
+            rows = await self._resolved(rows.fetchall()) if has_rows else None
+        # Without its rows, a claim fails.
+        return Result([_only(row) for row in rows] if isinstance(rows, Iterable) and not isinstance(rows, str) else [], -1)
+
+    async def _resolved(self, value: Any) -> Any:
+        if not isawaitable(value):
+            return value
+        if self.is_async:
+            return await value
+        if iscoroutine(value):
+            value.close()
+        refuse(self.db, IS_ASYNC)
+
+
+class Adapter(Executor):
+    """A caller's connection or session, on which quorlock can also begin a transaction."""
+
+    can_nest = False
+    commits = True
+    """Whether the transaction from `begin` ends with a commit, and is not part of an outer one."""
+
+    @abstractmethod
+    async def in_transaction(self) -> bool | None:
+        """Whether the caller has an open transaction, or None if the connection does not say."""
+
+    @abstractmethod
+    async def begin(self, stack: AsyncExitStack) -> bool:
+        """Begin a transaction that ends with `stack`. Return True if it is certain to be a new one that has run no statement."""
+
+    def depth(self) -> int:
+        """Return a number that differs between the nested blocks of a transaction."""
+        return 0
+
+    def observe_commit(self, observer: CommitObserver, stack: AsyncExitStack) -> None:
+        """Report an ORM's own commit until `stack` ends."""
+        return None
+
+    def early_outcome(self) -> Literal["rolled back", "unknown"] | None:
+        """Return None if the ORM still intends to commit when the block ends, and otherwise what it has done instead."""
+        return None
+
+    def flush(self) -> None:
+        """Send the writes that an ORM has put off."""
+        return None
+
+    async def mysql_has_started(self) -> bool:
+        """Ask the server, because the drivers do not notice a transaction that has only read. Other dialects need not know."""
+        if self.dialect != "mysql":
+            return False
         try:
-            await self.run("SET TRANSACTION READ WRITE")
+            await self.run(_quorlock.MYSQL_TRANSACTION_PROBE)
         except Exception as error:
-            if error_code(error, "mysql") == ER_CANT_CHANGE_TX_CHARACTERISTICS:
+            if error_code(error, "mysql") == _quorlock.MYSQL_TRANSACTION_STARTED:
                 return True
             raise
         return False
 
 
 class DbApi(Adapter):
-    async def run(self, statement: str) -> Result:
+    def __init__(self, db: Any, dialect: str, placeholders: str | None) -> None:
+        super().__init__(db, dialect)
+        self.placeholders = placeholders
+
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
         with closing(self.db.cursor()) as cursor:
             if hasattr(self.db, "row_factory"):
                 cursor.row_factory = _plain_row
-            cursor.execute(statement)
+            cursor.execute(statement, *[tuple(parameters)] * bool(parameters), **_unprepared(cursor))
             return Result([_only(row) for row in cursor.fetchall()] if cursor.description else [], cursor.rowcount)
 
-    async def begin(self, stack: AsyncExitStack) -> bool:
-        # sqlite3 with autocommit=False always has an open transaction.
-        always_open = self.dialect == "sqlite" and getattr(self.db, "autocommit", None) is False
-        if not always_open and await self._in_transaction():
-            refuse(self.db, IN_TRANSACTION)
-        stack.enter_context(self.db.transaction() if "psycopg.Connection" in _classes(self.db) else self._transaction())
-        return not always_open
-
-    def can_end_unnoticed(self) -> bool:
-        # Only psycopg 3 forbids commit() inside the block.
-        return "psycopg.BaseConnection" not in _classes(self.db)
-
-    async def _in_transaction(self) -> bool:
+    async def in_transaction(self) -> bool | None:
         if self.dialect == "mysql":
-            return await self.in_mysql_transaction()
+            return await self.mysql_has_started()
+        driver = getattr(self.db, "dbapi_connection", self.db)  # SQLAlchemy's raw_connection() hides the driver's `info`.
         if self.dialect == "sqlite":
-            return bool(self.db.in_transaction)
-        # pg8000 has no public attribute for it. A closed connection is left to raise the driver's error.
-        return bool(self.db.info.transaction_status and not self.db.closed if hasattr(self.db, "info") else self.db._in_transaction)
+            # With autocommit=False, sqlite3 always has an open transaction.
+            return None if getattr(driver, "autocommit", None) is False else getattr(driver, "in_transaction", None)
+        if (status := getattr(getattr(driver, "info", None), "transaction_status", None)) is not None:
+            return bool(status and not driver.closed)  # A closed connection is left to raise the driver's error.
+        return getattr(driver, "_in_transaction", None)  # pg8000 has no public attribute for it.
+
+    async def begin(self, stack: AsyncExitStack) -> bool:
+        if is_open := await self.in_transaction():
+            refuse(self.db, IN_TRANSACTION)
+        # If this is wrong, the claim finds no transaction and refuses.
+        autocommits = _is_autocommitting(self.db)
+        # With autocommit=False, sqlite3 begins no new transaction after one has ended by itself.
+        if autocommits or self.dialect == "sqlite" and getattr(self.db, "autocommit", None) is False:
+            stack.enter_context(self._without_autocommit(self.db))
+        stack.enter_context(self.db.transaction() if "psycopg.Connection" in class_names(self.db) else self._transaction(autocommits))
+        return is_open is not None
 
     @contextmanager
-    def _transaction(self) -> Iterator[None]:
-        explicit = _is_autocommitting(self.db)
-        if explicit:
+    def _transaction(self, explicit: bool) -> Iterator[None]:
+        if explicit and self.dialect != "mysql":
             complete(self.run("BEGIN"))
         try:
             yield
@@ -126,165 +174,103 @@ class DbApi(Adapter):
                 complete(self.run("ROLLBACK")) if explicit else self.db.rollback()
             raise
 
+    @contextmanager
+    def _without_autocommit(self, connection: Any) -> Iterator[None]:
+        """If the transaction ends inside the block, keep the later statements uncommitted, so that the block's end can roll them back."""
+        restore = self._turn_autocommit_off(connection)
+        try:
+            yield
+        except BaseException:
+            # Turning autocommit on commits, so it stays off unless a rollback succeeds.
+            with suppress(Exception):
+                connection.rollback()
+                restore()
+            raise
+        # The transaction has ended well. A connection that breaks now fails at its next use.
+        with suppress(Exception):
+            restore()
 
-class Django(DbApi):
-    can_nest = True
+    def _turn_autocommit_off(self, connection: Any) -> Callable[[], object]:
+        """Return the function that turns it on again."""
+        if self.dialect == "mysql":
+            complete(self.run(_quorlock.MYSQL_AUTOCOMMIT_OFF))
+            return lambda: complete(self.run(_quorlock.MYSQL_AUTOCOMMIT_ON))
+        classes, settings = class_names(connection), dict[str, object]()
+        if "psycopg.Connection" in classes:
+            settings = {"autocommit": False}
+        elif "sqlite3.Connection" in classes:
+            settings = {"isolation_level": "DEFERRED", **({"autocommit": LEGACY} if hasattr(connection, "autocommit") else {})}
 
-    async def begin(self, stack: AsyncExitStack) -> bool:
-        from django.db import connections, transaction  # type: ignore[import-untyped,unused-ignore]
+        def apply(values: dict[str, object]) -> None:
+            for name, value in values.items():
+                setattr(connection, name, value)
 
-        if self.db != connections[self.db.alias]:
-            refuse(self.db, "must be this thread's connection from django.db.connections")
-        outermost = not self.would_join()
-        stack.enter_context(transaction.atomic(using=self.db.alias))
-        return outermost
-
-    def would_join(self) -> bool:
-        return bool(self.db.in_atomic_block or not self.db.get_autocommit())
-
-    def can_end_unnoticed(self) -> bool:
-        return self.dialect == "mysql"
-
-    def will_commit(self) -> bool:
-        return not self.db.needs_rollback
-
-    def driver_connection(self) -> Any:
-        return self.db.connection
+        saved = {name: getattr(connection, name) for name in settings}
+        apply(settings)
+        return lambda: apply(saved)
 
 
 class AsyncPsycopg(DbApi):
     is_async = True
 
-    async def run(self, statement: str) -> Result:
+    def __init__(self, db: Any) -> None:
+        super().__init__(db, "postgresql", "$1" if "psycopg.AsyncRawCursor" in class_names(db.cursor()) else "%s")
+
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
         async with self.db.cursor(row_factory=_plain_row) as cursor:
-            await cursor.execute(statement)
+            await cursor.execute(statement, parameters or None, **_unprepared(cursor))
             return Result([row[0] for row in await cursor.fetchall()] if cursor.description else [], cursor.rowcount)
 
     async def begin(self, stack: AsyncExitStack) -> bool:
-        if await self._in_transaction():
+        if await self.in_transaction():
             refuse(self.db, IN_TRANSACTION)
+        if self.db.autocommit:
+            await self.db.set_autocommit(False)
+            stack.push_async_callback(self._restore_autocommit)
         await stack.enter_async_context(self.db.transaction())
         return True
+
+    async def _restore_autocommit(self) -> None:
+        with suppress(Exception):  # A connection that has broken fails at its next use.
+            await self.db.set_autocommit(True)
 
 
 class Asyncpg(Adapter):
     is_async = True
+    placeholders = "$1"
 
-    async def run(self, statement: str) -> Result:
-        return Result([row[0] for row in await self.db.fetch(statement)], -1)
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
+        if parameters:
+            return Result([row[0] for row in await self.db.fetch(statement, *parameters)], -1)
+        # In PostgreSQL, our other statements return no rows. `execute` keeps them out of the statement cache.
+        rows = (await self.db.execute(statement)).rpartition(" ")[2]
+        return Result([], int(rows) if rows.isdigit() else 0)
 
-    async def count(self, statement: str) -> int:
-        _command, _, rows = (await self.db.execute(statement)).partition(" ")
-        return int(rows or 0)
+    async def in_transaction(self) -> bool:
+        return bool(self.db.is_in_transaction())
 
     async def begin(self, stack: AsyncExitStack) -> bool:
-        if self.db.is_in_transaction():
+        if await self.in_transaction():
             refuse(self.db, IN_TRANSACTION)
         await stack.enter_async_context(self.db.transaction())
         return True
 
 
-class SqlAlchemy(Adapter):
-    """A Session or a Connection."""
-
-    def __init__(self, db: Any) -> None:
-        self._is_session = hasattr(db, "get_bind")
-        self._bind = db.get_bind() if self._is_session else db
-        super().__init__(db, self._bind.dialect.name.replace("mariadb", "mysql"))
-
-    def _connection(self) -> Any:
-        return self.db.connection() if self._is_session else self.db
-
-    async def run(self, statement: str) -> Result:
-        result = self._connection().exec_driver_sql(statement)
-        return Result([*result.scalars()], -1) if result.returns_rows else Result([], result.rowcount)
-
-    async def begin(self, stack: AsyncExitStack) -> bool:
-        if self.db.in_transaction():
-            refuse(self.db, IN_TRANSACTION)
-        joins = self.would_join()
-        stack.enter_context(self.db.begin())
-        connection = self._connection()
-        try:
-            may_autocommit = connection.dialect.detect_autocommit_setting(connection.connection.dbapi_connection)
-        except (AttributeError, NotImplementedError):  # Older versions and some drivers cannot tell.
-            may_autocommit = True
-        # An event listener may have read already.
-        return not (joins or may_autocommit or self.dialect == "mysql" and await self.in_mysql_transaction())
-
-    def would_join(self) -> bool:
-        # A session joins the transaction of a connection that it is bound to.
-        return hasattr(self._bind, "in_transaction") and bool(self._bind.in_transaction())
-
-    def will_commit(self) -> bool:
-        # SQLAlchemy allows commit() or rollback() as the block's last statement, and refuses any statement after it.
-        return bool(self.db.in_transaction())
-
-    def driver_connection(self) -> Any:
-        return self._connection().connection.driver_connection
-
-    def forget_loaded_objects(self) -> None:
-        if self._is_session:
-            if self.db.deleted or any(map(self.db.is_modified, self.db.dirty)):
-                refuse(self.db, "has unflushed changes to objects that were loaded before the claim: claim first, then change them")
-            self.db.expire_all()
+def _unprepared(cursor: object) -> dict[str, bool]:
+    """psycopg prepares what it sees often, which PgBouncer before 1.21 cannot follow. A subclass may lack the option that stops it."""
+    return {"prepare": False} if type(cursor).__module__.partition(".")[0] == "psycopg" else {}
 
 
-class AsyncSqlAlchemy(SqlAlchemy):
-    """An AsyncSession or an AsyncConnection, used through its blocking counterpart."""
-
-    is_async = True
-
-    def __init__(self, db: Any) -> None:
-        super().__init__(db.sync_session if hasattr(db, "sync_session") else db.sync_connection)
-        self._async_db = db
-
-    async def call(self, work: Coroutine[Any, Any, _T]) -> _T:
-        return cast(_T, await self._async_db.run_sync(lambda _: complete(work)))
-
-
-def adapt(db: Any, *, is_async: bool) -> Adapter:
-    """Return the adapter for `db`, which must be async exactly if the caller is."""
-    adapter = _adapt(db)
-    if adapter.is_async and not is_async:
-        refuse(db, "is async: use `async with fenced_transaction(...)` and the functions that end in _async")
-    if is_async and not adapter.is_async:
-        refuse(db, "is blocking: use `with fenced_transaction(...)` and the functions without _async")
-    return adapter
-
-
-def _adapt(db: Any) -> Adapter:
-    classes = _classes(db)
-    if classes & {"sqlalchemy.scoped_session", "sqlalchemy.async_scoped_session"}:
-        return _adapt(db())
-    if classes & {"sqlalchemy.Session", "sqlalchemy.Connection"}:
-        return SqlAlchemy(db)
-    if classes & {"sqlalchemy.AsyncSession", "sqlalchemy.AsyncConnection"}:
-        return AsyncSqlAlchemy(db)
-    if classes & {"django.ConnectionProxy", "django.BaseDatabaseWrapper"}:
-        return Django(db, db.vendor)
-    if classes & {"asyncpg.Connection", "asyncpg.PoolConnectionProxy"}:
-        return Asyncpg(db, "postgresql")
-    if "psycopg.AsyncConnection" in classes:
-        return AsyncPsycopg(db, "postgresql")
-    if hasattr(db, "cursor") and hasattr(db, "commit"):
-        if iscoroutinefunction(db.commit):
-            refuse(db, "is supported only through SQLAlchemy's AsyncSession or AsyncConnection")
-        with closing(db.cursor()) as cursor:
-            dialect, _ = _driver(cursor)
-        if dialect is not None:
-            return DbApi(db, dialect)
-    refuse(db, UNSUPPORTED)
-
-
-def _classes(value: object) -> set[str]:
+def class_names(value: object) -> set[str]:
     """Return `package.Class` for each base class. Unlike `type`, `__class__` sees through the proxies of tracers."""
     return {f"{kind.__module__.partition('.')[0]}.{kind.__name__}" for kind in value.__class__.__mro__}
 
 
 def error_code(error: BaseException | None, dialect: str) -> str:
     """Return the database's code for an error, which an ORM may have wrapped, or an empty string."""
-    while error is not None:
+    seen = set()
+    while isinstance(error, BaseException) and id(error) not in seen:
+        seen.add(id(error))
         first = error.args[0] if error.args else None
         if dialect == "mysql":
             code = first if isinstance(first, int) else getattr(error, "errno", None)
@@ -294,7 +280,7 @@ def error_code(error: BaseException | None, dialect: str) -> str:
             code = next(filter(None, (getattr(error, name, None) for name in ("sqlstate", "pgcode", "sqlite_errorcode"))), None)
         if code:
             return str(code)
-        error = error.__cause__
+        error = error.__cause__ or getattr(error, "orig", None)
     return ""
 
 

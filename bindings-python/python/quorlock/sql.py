@@ -1,6 +1,6 @@
 """Fenced transactions and fenced writes for SQL databases.
 
-`fenced_transaction` protects any reads and writes, and needs no change to your tables:
+`fenced_transaction` protects the reads and writes on its connection, and needs no change to your tables:
 
     with client.lock("orders/42", wait=5) as lease, fenced_transaction(database, lease):
         ...

@@ -15,6 +15,17 @@ def login(url):
     return {"host": parts.hostname, "port": parts.port, "user": parts.username, "password": parts.password, "database": parts.path[1:]}
 
 
+def django_settings(url):
+    """Returns an entry for DATABASES."""
+    engine = "django.db.backends." + dialect_of(url).replace("sqlite", "sqlite3")
+    return {"ENGINE": engine, **{name.upper().replace("DATABASE", "NAME"): value for name, value in login(url).items()}}
+
+
+def engine_options(url):
+    """Makes SQLAlchemy's transactions keep their snapshot."""
+    return {} if dialect_of(url) == "sqlite" else {"isolation_level": "REPEATABLE READ"}
+
+
 def set_isolation(url, level):
     """Returns the statement that sets a connection's isolation level. SNAPSHOT is the default of MariaDB 11.6."""
     if level == "SNAPSHOT":

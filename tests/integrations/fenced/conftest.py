@@ -3,11 +3,13 @@ import uuid
 
 import pytest
 import quorlock
+import sqlalchemy
 from programs import eventually
 from quorlock.sql import create_fence_table
 from shared_fixtures import LAUNCHERS
 
 from . import bank
+from .recipes import ORMS
 
 
 @pytest.fixture
@@ -28,7 +30,7 @@ def empty_database(database, shared_servers, tmp_path):
         server.sql("CREATE DATABASE bank" + (" OWNER app" if database == "postgresql" else "; GRANT ALL ON bank.* TO app"))
         server.bank_url = server.url.removesuffix("shop") + "bank"
     with contextlib.closing(bank.connect(server.bank_url, autocommit=True)) as db:
-        bank.run(db, "DROP TABLE IF EXISTS quorlock_fences, account, checking, savings, ledger")
+        bank.run(db, "DROP TABLE IF EXISTS quorlock_fences, ledger, account, checking, savings, alembic_version, django_migrations")
     return server.bank_url
 
 
@@ -61,6 +63,21 @@ def until_a_claim_waits(database, other):
         "postgresql": "SELECT 1 FROM pg_locks WHERE NOT granted",
     }.get(database, "SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'INSERT INTO quorlock_fences%'")
     return lambda: eventually(lambda: bank.run(other, query))
+
+
+@pytest.fixture
+def engine(database_url):
+    engine = sqlalchemy.create_engine(database_url.replace("mysql:", "mysql+pymysql:"), **bank.engine_options(database_url))
+    yield engine
+    engine.dispose()
+
+
+@pytest.fixture
+def peewee_database(database_url, monkeypatch, stack):
+    monkeypatch.syspath_prepend(ORMS / "python")
+    from playhouse.db_url import connect
+
+    return stack.enter_context(contextlib.closing(connect(database_url)))
 
 
 @pytest.fixture

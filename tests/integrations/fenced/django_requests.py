@@ -12,13 +12,11 @@ from django.db import DataError, InternalError, connection, transaction
 from django.http import HttpResponse
 from django.test import Client
 from django.urls import path
-from quorlock.sql import create_fence_table, fenced_transaction
+from quorlock.sql import create_fence_table, fenced_transaction, prune_fences
 
 url, level = sys.argv[1:]
 pymysql.install_as_MySQLdb()
-login = {name.upper().replace("DATABASE", "NAME"): value for name, value in bank.login(url).items()}
-engine = "django.db.backends." + bank.dialect_of(url).replace("sqlite", "sqlite3")
-settings.configure(DATABASES={"default": {"ENGINE": engine, "ATOMIC_REQUESTS": True, **login}}, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+settings.configure(DATABASES={"default": bank.django_settings(url) | {"ATOMIC_REQUESTS": True}}, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
 settings.SECRET_KEY = "test"
 django.setup()
 locks, other, raises = quorlock.Client("memory://django"), bank.connect(url, autocommit=True), TestCase().assertRaises
@@ -42,7 +40,7 @@ def view(request, case):
         with raises(quorlock.LockBusyError):
             deposit(other, wait=0)
         with raises(quorlock.InvalidArgumentError):
-            create_fence_table(connection)
+            (create_fence_table if connection.vendor == "mysql" else prune_fences)(connection)
     return HttpResponse()
 
 
@@ -58,11 +56,18 @@ else:
     with raises(quorlock.ConflictError):
         Client().post("/overtaken")
     Client().post("/retry")
-with locks.lock("dry run") as outer, fenced_transaction(connection, outer):
+with locks.lock("dry run") as outer, (dry_run := fenced_transaction(connection, outer)):
     deposit(connection)
     transaction.set_rollback(True)
-with locks.lock("nested") as outer, fenced_transaction(connection, outer), fenced_transaction(connection, outer):
+with locks.lock("nested") as outer, (first := fenced_transaction(connection, outer)), (nested := fenced_transaction(connection, outer)):
     pass
+assert (dry_run.outcome, first.outcome, nested.outcome) == ("rolled back", "committed", "unknown")
+with raises(ZeroDivisionError) as raised, locks.lock("callback") as outer, fenced_transaction(connection, outer):
+    transaction.on_commit(lambda: 1 / 0)
+assert raised.exception.transaction_outcome == "committed"
+with raises(quorlock.InvalidArgumentError), locks.lock("ended") as outer, fenced_transaction(connection, outer):
+    bank.run(connection, "COMMIT")
+    bank.deposit(connection)
 if connection.vendor == "postgresql":
     with raises(InternalError), locks.lock("caught") as outer, fenced_transaction(connection, outer), raises(DataError):
         bank.run(connection, "SELECT 1 / 0")

@@ -18,3 +18,4 @@ def on_databases(*names):
 
 
 at_every_level = pytest.mark.parametrize(("database", "level"), [case(name, level) for name, levels in LEVELS.items() for level in levels])
+DRIVERS = [*(case(name, None) for name in LEVELS), case("postgresql", "psycopg2"), case("postgresql", "pg8000"), case("mysql", "mysql.connector")]

@@ -15,9 +15,8 @@ from quorlock import ConflictError, InvalidArgumentError, LockBusyError, StaleFe
 from quorlock.sql import claim_fence, create_fence_table, fenced_transaction, prune_fences
 
 from .bank import balance, deposit, run
-from .matrix import LEVELS, at_every_level, case, on_databases
+from .matrix import DRIVERS, at_every_level, on_databases
 
-DRIVERS = [*(case(name, None) for name in LEVELS), case("postgresql", "psycopg2"), case("postgresql", "pg8000"), case("mysql", "mysql.connector")]
 DAY_US = 86_400_000_000
 
 
@@ -46,9 +45,11 @@ def test_every_driver_commits_rolls_back_and_refuses(database, driver, autocommi
     claim_fence(db, new)
     claim_fence(db, new)
     deposit(db)
-    for would_commit in (lambda db: fenced_deposit(db, new), create_fence_table, prune_fences):
+    for would_commit in (lambda db: fenced_deposit(db, new), prune_fences, *[create_fence_table] * ("mysql" in database)):
         with pytest.raises(InvalidArgumentError, match="in a transaction"):
             would_commit(db)
+    if "mysql" not in database:
+        create_fence_table(db)
     assert (balance(other), balance(db)) == (3, 4)
 
 
@@ -135,7 +136,7 @@ def test_one_statement_claims_the_hashed_keys_in_order(other, locks):
     other.set_trace_callback(statements.append)
     with locks.lock_all(list("cadbe")) as lease, fenced_transaction(other, lease):
         pass
-    _begin, claim, _savepoint, _release, _commit = statements
+    [claim] = [statement for statement in statements if "ON CONFLICT" in statement]
     assert re.findall("[0-9a-f]{64}", claim) == sorted(hashlib.sha256(f"lock:{{{name}}}".encode()).hexdigest() for name in "abcde")
 
 
@@ -172,7 +173,7 @@ def test_the_wait_for_a_frozen_holder_is_bounded_and_changes_no_setting(database
     db, (old, new) = connect(autocommit=True), leases
     setting = {"sqlite": "PRAGMA busy_timeout", "postgresql": "SHOW lock_timeout"}.get(database, "SELECT @@innodb_lock_wait_timeout")
     before, started = run(db, setting), time.monotonic()
-    with fenced_transaction(other, old), pytest.raises(LockBusyError, match="may be frozen"):
+    with fenced_transaction(other, old), pytest.raises(LockBusyError, match="may be frozen, or an outer transaction of this lease"):
         fenced_deposit(db, new, wait=0.2)
     assert 0.2 <= time.monotonic() - started < 4.9
     with fenced_transaction(db, new, wait=0.2):

@@ -1,43 +1,41 @@
-"""Fenced transactions through SQLAlchemy, Django, the async drivers, Knex and Drizzle."""
+"""Fenced transactions through SQLAlchemy, Django and the async drivers, beyond test_contract.py."""
 
 import asyncio
 import contextlib
-import json
-import re
 from pathlib import Path
 
 import asyncpg
 import psycopg
 import pytest
 import sqlalchemy
-from bed import ROOT
 from quorlock import ConflictError, InvalidArgumentError, StaleFenceError
 from quorlock.sql import claim_fence, claim_fence_async, create_fence_table_async, fenced_transaction, prune_fences_async
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
-from .bank import balance, deposit, dialect_of, run
+from .bank import balance, deposit, engine_options, run
 from .matrix import case, on_databases
 
 pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
 
 
-class Account(orm.declarative_base()):
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Entry(Base):
+    __tablename__ = "ledger"
+    account: orm.Mapped[int] = orm.mapped_column(sqlalchemy.ForeignKey("account.id"), primary_key=True)
+    number: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    amount: orm.Mapped[int]
+
+
+class Account(Base):
     __tablename__ = "account"
     id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
     balance: orm.Mapped[int]
-
-
-def isolation(url):
-    return {} if dialect_of(url) == "sqlite" else {"isolation_level": "REPEATABLE READ"}
-
-
-@pytest.fixture
-def engine(database_url):
-    engine = sqlalchemy.create_engine(database_url.replace("mysql:", "mysql+pymysql:"), **isolation(database_url))
-    yield engine
-    engine.dispose()
+    entries: orm.Mapped[list[Entry]] = orm.relationship(order_by=Entry.number)
 
 
 @on_databases()
@@ -55,6 +53,81 @@ def test_a_session_reads_its_loaded_objects_again(engine, other, leases):
         account.balance += 1
         with pytest.raises(InvalidArgumentError, match="unflushed changes"):
             claim_fence(session, new)
+    assert balance(other) == 2
+
+
+@on_databases()
+def test_a_session_that_has_begun_by_itself_commits_or_rolls_back_everything(engine, other, leases):
+    with orm.Session(engine) as session:
+        session.add(Account(id=2, balance=0))
+        with pytest.raises(KeyError), fenced_transaction(session, leases[1]):
+            session.get(Account, 1).balance += 1
+            raise KeyError
+        session.add(Account(id=3, balance=0))
+        account = session.get(Account, 1)
+        with (transaction := fenced_transaction(session, leases[1])):
+            account.balance += 1
+        assert (transaction.outcome, run(other, "SELECT id FROM account ORDER BY id")) == ("committed", [1, 3])
+        assert run(other, "SELECT balance FROM account ORDER BY id") == [1, 0]
+
+        account.balance += 1
+        with pytest.raises(InvalidArgumentError, match="unflushed changes"), fenced_transaction(session, leases[1]):
+            pass
+        assert account in session.dirty
+
+
+@on_databases()
+def test_inside_a_sessions_begin_the_block_is_a_savepoint(engine, other, leases):
+    with orm.Session(engine) as session, session.begin():
+        session.add(Account(id=2, balance=0))
+        with pytest.raises(KeyError), fenced_transaction(session, leases[1]):
+            session.get(Account, 1).balance += 10
+            session.flush()
+            raise KeyError
+        with (transaction := fenced_transaction(session, leases[1])):
+            session.get(Account, 1).balance += 1
+        assert (transaction.outcome, balance(other)) == ("unknown", 0)
+    assert run(other, "SELECT balance FROM account ORDER BY id") == [1, 0]
+
+
+@on_databases("postgresql")
+@pytest.mark.parametrize("mode", ["rollback_only", "create_savepoint"])
+def test_a_session_that_has_joined_a_transaction_does_not_know_its_outcome(mode, engine, other, leases):
+    with engine.begin() as connection, orm.Session(connection, join_transaction_mode=mode) as session:
+        for end in (session.commit, session.flush):
+            with (transaction := fenced_transaction(session, leases[1])):
+                session.get(Account, 1).balance += 1
+                end()
+            assert (transaction.outcome, balance(other)) == ("unknown", 0)
+    with orm.Session(engine) as session, (transaction := fenced_transaction(session, leases[1])):
+        session.get(Account, 1).balance += 1
+        session.rollback()
+    assert (transaction.outcome, balance(other)) == ("rolled back", 2)
+
+
+@pytest.mark.parametrize(("database", "driver"), [case("postgresql", "asyncpg"), case("mysql", "aiomysql"), case("sqlite", "aiosqlite")])
+def test_an_async_session_reloads_what_a_dependency_has_loaded(driver, database_url, other, leases):
+    run(other, "CREATE TABLE ledger (account INTEGER, number INTEGER, amount INTEGER)")
+    run(other, "INSERT INTO ledger VALUES (1, 1, 0), (2, 1, 0)")
+    run(other, "INSERT INTO account VALUES (2, 0)")
+
+    async def main():
+        engine = create_async_engine(database_url.replace(":", f"+{driver}:", 1))
+        async with AsyncSession(engine, expire_on_commit=False) as session:
+            user = await session.get(Account, 1, options=[orm.selectinload(Account.entries)])
+            deleted, entry = await session.get(Account, 2), await session.get(Entry, (2, 1))
+            with fenced_transaction(other, leases[0]):
+                deposit(other)
+                for statement in ("INSERT INTO ledger VALUES (1, 2, 0)", "UPDATE ledger SET amount = 5", "DELETE FROM account WHERE id = 2"):
+                    run(other, statement)
+            async with fenced_transaction(session, leases[1]):
+                assert ([each.amount for each in user.entries], entry.amount) == ([5, 5], 5)
+                assert deleted in session and await session.get(Account, 2) is None
+                (await session.get(Account, user.id)).balance += 1
+            assert user.balance == 2
+        await engine.dispose()
+
+    asyncio.run(main())
     assert balance(other) == 2
 
 
@@ -94,7 +167,7 @@ async def open_async(kind, url):
             yield db, db.execute, db.transaction
     else:
         handle, driver = kind.split()
-        engine = create_async_engine(url.replace(":", f"+{driver}:", 1), **isolation(url))
+        engine = create_async_engine(url.replace(":", f"+{driver}:", 1), **engine_options(url))
         try:
             async with AsyncSession(engine) if handle == "session" else engine.connect() as db:
                 yield db, lambda sql: db.execute(sqlalchemy.text(sql)), db.begin
@@ -170,9 +243,5 @@ def test_django_inside_atomic_requests(database, database_url, start):
         start("python", "-B", HERE / "django_requests.py", database_url, level).exits()
 
 
-@on_databases("postgresql", "mysql", "mysql-9")
-def test_the_manuals_knex_and_drizzle_recipes(database_url, other, start, tmp_path):
-    recipes = re.findall(r"```js fragment\n// (Knex|Drizzle)\n(.*?)```", (ROOT / "docs/sql-fencing.md").read_text(), re.DOTALL)
-    (tmp_path / "builders.mjs").write_text((HERE / "query_builders.mjs").read_text())
-    start("node", "builders.mjs", database_url, json.dumps(dict(recipes)).replace("postgresql", dialect_of(database_url))).exits()
-    assert balance(other) == 2
+def test_djangos_router_keeps_only_fenced_reads_from_the_replica(start):
+    start("python", "-B", HERE / "django_routers.py").exits()

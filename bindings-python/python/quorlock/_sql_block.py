@@ -1,0 +1,91 @@
+"""The end of a fenced block. The database confirms that the transaction is the one that has claimed, and the caller learns its outcome."""
+
+from contextlib import AsyncExitStack, suppress
+from types import TracebackType
+from typing import Literal
+
+from . import _quorlock
+from ._errors import InvalidArgumentError
+from ._sql_adapters import Adapter, error_code
+
+
+class SqlBlock:
+    """A block whose claim has set `savepoint`, in a transaction that ends with `stack`."""
+
+    def __init__(self, adapter: Adapter, savepoint: _quorlock.SqlBlock, stack: AsyncExitStack) -> None:
+        self._adapter, self._savepoint, self._stack = adapter, savepoint, stack
+        self._is_checked = self._is_committing = False
+        self.outcome: Literal["committed", "rolled back", "unknown"] = "unknown"
+        adapter.observe_commit(self, stack)
+        stack.push_async_exit(self._check)
+
+    async def end(self, error: BaseException | None) -> None:
+        """Commit, or roll back after the block's `error`. Afterwards `outcome` is final, even if this raises."""
+        is_still_open = not self._is_checked
+        try:
+            await self._stack.__aexit__(None if error is None else type(error), error, None if error is None else error.__traceback__)
+        except BaseException as failure:
+            if is_still_open and self._is_committing and self.outcome == "unknown":
+                self.outcome = self._savepoint.outcome_of_failed_commit(self._code(failure))
+            raise
+        if is_still_open and self._is_committing and self._adapter.commits:
+            self.committed()
+
+    async def _check(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> None:
+        if self._is_checked:
+            return
+        if (outcome := self._adapter.early_outcome()) is not None:
+            self.outcome = outcome
+        elif error is not None:
+            await self._before_rollback(error)
+        else:
+            try:
+                self._adapter.flush()
+            except BaseException as failure:
+                await self._before_rollback(failure)
+                raise
+            await self.before_commit()
+
+    async def before_commit(self) -> None:
+        """Raise unless the transaction is the one that has claimed, and is able to commit."""
+        if self._is_checked:
+            return
+        self._is_checked = True
+        try:
+            await self._adapter.run(self._savepoint.before_commit())
+        except BaseException as failure:
+            if (ended := self._as_ended(failure)) is not None:
+                raise ended from None
+            await self._before_rollback(failure)
+            raise
+        self._is_committing = True
+
+    def committed(self) -> None:
+        self.outcome = "committed"
+
+    async def _before_rollback(self, error: BaseException) -> None:
+        """Find out whether the rollback will undo the whole block. A connection that is broken has not committed either."""
+        self._is_checked = True
+        try:
+            await self._adapter.run(self._savepoint.before_rollback())
+        except Exception as failure:
+            if self._as_ended(failure) is not None:
+                self.outcome = self._savepoint.outcome_after_end(self._code(error))
+                return
+        self.outcome = "rolled back"
+
+    def _as_ended(self, failure: BaseException) -> InvalidArgumentError | None:
+        """Return our error if a check has failed because the transaction has ended. Otherwise the driver's error says more."""
+        error = self._savepoint.failed(self._code(failure), str(failure))
+        return error if isinstance(error, InvalidArgumentError) else None
+
+    def _code(self, error: BaseException) -> str:
+        return error_code(error, self._adapter.dialect)
+
+
+def report(outcome: Literal["committed", "rolled back", "unknown"], lease: _quorlock.Lease, error: BaseException | None) -> None:
+    """Put the outcome on the exception that leaves a transaction, and on the later errors of its lease."""
+    _quorlock.record_transaction_outcome(lease, outcome)
+    if error is not None:
+        with suppress(AttributeError):  # a frozen dataclass
+            error.transaction_outcome = outcome  # type: ignore[attr-defined]

@@ -1,0 +1,204 @@
+"""The adapters for Django, peewee and SQLAlchemy. Each imports its ORM only when the program uses it."""
+
+from collections import defaultdict
+from collections.abc import Coroutine, Sequence
+from contextlib import AsyncExitStack, suppress
+from typing import Any, Literal, TypeVar, cast
+
+from ._dbapi import _is_autocommitting
+from ._django_routing import route_reads
+from ._sql_adapters import IN_TRANSACTION, Adapter, CommitObserver, DbApi, Result, complete, refuse
+
+_T = TypeVar("_T")
+
+_RELOAD_BATCH = 500
+
+
+class Django(DbApi):
+    can_nest = True
+
+    def __init__(self, db: Any) -> None:
+        super().__init__(db, db.vendor, "%s")
+
+    async def in_transaction(self) -> bool:
+        return bool(self.db.in_atomic_block or not self.db.get_autocommit())
+
+    async def begin(self, stack: AsyncExitStack) -> bool:
+        from django.db import connections, transaction  # type: ignore[import-untyped,unused-ignore]
+
+        if self.db != connections[self.db.alias]:
+            refuse(self.db, "must be this thread's connection from django.db.connections")
+        self.commits = not await self.in_transaction()
+        # In the other databases, `atomic` turns autocommit off itself.
+        if self.commits and self.dialect == "sqlite":
+            stack.enter_context(self._without_autocommit(self.db.connection))
+        stack.enter_context(transaction.atomic(using=self.db.alias))
+        return self.commits and not await self.mysql_has_started()
+
+    def depth(self) -> int:
+        return len(self.db.savepoint_ids)
+
+    def after_claim(self) -> None:
+        route_reads(self.db)
+
+    def observe_commit(self, observer: CommitObserver, stack: AsyncExitStack) -> None:
+        # The block's own callbacks run after this one. They may fail although the transaction has committed.
+        if self.commits:
+            self.db.on_commit(observer.committed)
+
+    def early_outcome(self) -> Literal["rolled back"] | None:
+        return "rolled back" if self.db.needs_rollback else None
+
+
+class Peewee(DbApi):
+    can_nest = True
+
+    async def in_transaction(self) -> bool:
+        return bool(self.db.in_transaction())
+
+    async def begin(self, stack: AsyncExitStack) -> bool:
+        self.commits = not await self.in_transaction()
+        if self.commits and await self.mysql_has_started():
+            refuse(self.db, IN_TRANSACTION)
+        # psycopg would add a second BEGIN to peewee's.
+        if self.commits and self.dialect != "postgresql" and _is_autocommitting(self.db.connection()):
+            stack.enter_context(self._without_autocommit(self.db.connection()))
+        stack.enter_context(self.db.atomic())
+        return self.commits
+
+    def depth(self) -> int:
+        # peewee does not count its savepoints.
+        return 0 if self.commits else id(self) % 2**32
+
+
+class SqlAlchemy(Adapter):
+    """A Session or a Connection."""
+
+    placeholders = ":p1"
+
+    def __init__(self, db: Any) -> None:
+        self._is_session = hasattr(db, "get_bind")
+        self._bind = db.get_bind() if self._is_session else db
+        self._committing: Any = None
+        self._has_rolled_back = False
+        super().__init__(db, self._bind.dialect.name.replace("mariadb", "mysql"))
+
+    def _connection(self) -> Any:
+        # A session does not hand out its connection during a commit.
+        return self._committing or (self.db.connection() if self._is_session else self.db)
+
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
+        from sqlalchemy import text
+
+        values = {f"p{number}": value for number, value in enumerate(parameters, 1)}
+        result = self._connection().execute(text(statement), values) if values else self._connection().exec_driver_sql(statement)
+        return Result([*result.scalars()], -1) if result.returns_rows else Result([], result.rowcount)
+
+    async def in_transaction(self) -> bool:
+        # A session joins the transaction of a connection that it is bound to.
+        return bool(self.db.in_transaction() or hasattr(self._bind, "in_transaction") and self._bind.in_transaction())
+
+    async def begin(self, stack: AsyncExitStack) -> bool:
+        is_open = await self.in_transaction()
+        self.commits = not (hasattr(self._bind, "in_transaction") and self._bind.in_transaction())
+        if not self.db.in_transaction():
+            transaction = self.db.begin()
+        elif not self._is_session:
+            refuse(self.db, IN_TRANSACTION)
+        elif self.db.get_transaction().origin.name == "AUTOBEGIN" and not self.db.in_nested_transaction():
+            transaction = self.db.get_transaction()
+        else:
+            # The code that has called `begin` will commit.
+            transaction, self.commits = self.db.begin_nested(), False
+        stack.enter_context(transaction)
+        # An event listener may have read already.
+        return not (is_open or await self.mysql_has_started())
+
+    def observe_commit(self, observer: CommitObserver, stack: AsyncExitStack) -> None:
+        """SQLAlchemy allows commit() or rollback() as the block's last statement, and refuses any statement after it."""
+        from sqlalchemy import event
+
+        is_sent = False
+
+        def on_commit(connection: Any) -> None:
+            nonlocal is_sent
+            self._committing = connection
+            try:
+                complete(observer.before_commit())
+            except BaseException:
+                # SQLAlchemy sends no rollback after a failed commit.
+                with suppress(Exception):
+                    connection.connection.rollback()
+                raise
+            finally:
+                self._committing = None
+            is_sent = True
+
+        def after_commit(_: object) -> None:
+            if is_sent:  # The event also follows a savepoint.
+                observer.committed()
+
+        def on_rollback(_: object) -> None:
+            self._has_rolled_back = True
+
+        listeners = [(self._connection(), "commit", on_commit), (self._connection(), "rollback", on_rollback)]
+        if self._is_session:
+            listeners.append((self.db, "after_commit", after_commit))
+        for listener in listeners:
+            event.listen(*listener)
+            stack.callback(event.remove, *listener)
+
+    def early_outcome(self) -> Literal["rolled back", "unknown"] | None:
+        if self.db.in_transaction():
+            return None
+        return "rolled back" if self._has_rolled_back else "unknown"
+
+    def flush(self) -> None:
+        if self._is_session:
+            self.db.flush()
+
+    def before_claim(self) -> None:
+        if self._is_session and (self.db.deleted or any(map(self.db.is_modified, self.db.dirty))):
+            refuse(self.db, "has unflushed changes to objects that were loaded before the claim: claim first, then change them")
+
+    def after_claim(self) -> None:
+        if self._is_session:
+            self.db.expire_all()
+
+
+class AsyncSqlAlchemy(SqlAlchemy):
+    """An AsyncSession or an AsyncConnection, used through its blocking counterpart."""
+
+    is_async = True
+
+    def __init__(self, db: Any) -> None:
+        super().__init__(db.sync_session if hasattr(db, "sync_session") else db.sync_connection)
+        self._async_db = db
+        # The primary keys of the loaded objects, by their mapper and loaded relationships.
+        self._loaded: defaultdict[tuple[Any, tuple[Any, ...]], list[Any]] = defaultdict(list)
+
+    async def call(self, work: Coroutine[Any, Any, _T]) -> _T:
+        return cast(_T, await self._async_db.run_sync(lambda _: complete(work)))
+
+    def before_claim(self) -> None:
+        from sqlalchemy import inspect
+
+        super().before_claim()
+        # This comes first, because the rollback before a second attempt expires everything.
+        for state in map(inspect, self.db.identity_map.values() if self._is_session else ()):
+            if not state.expired:
+                related = (each for each in state.mapper.relationships if each.key in state.dict and each.lazy not in ("dynamic", "write_only"))
+                self._loaded[state.mapper, tuple(related)].append(state.identity)
+
+    def after_claim(self) -> None:
+        """Read the expired objects again, because an attribute cannot await that: it would raise MissingGreenlet."""
+        from sqlalchemy import orm, select, tuple_
+
+        super().after_claim()
+        for (mapper, related), keys in self._loaded.items():
+            query = select(mapper).options(*(orm.selectinload(each.class_attribute) for each in related)).execution_options(autoflush=False)
+            columns = mapper.primary_key
+            for start in range(0, len(keys), _RELOAD_BATCH):
+                batch = keys[start : start + _RELOAD_BATCH]
+                matches = tuple_(*columns).in_(batch) if len(columns) > 1 else columns[0].in_([key[0] for key in batch])
+                self.db.scalars(query.where(matches)).unique().all()
