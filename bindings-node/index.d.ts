@@ -1357,6 +1357,8 @@ export class QuorlockError extends Error {
   readonly elapsed: number
   /** Whether a failed write took effect. */
   readonly outcome: 'not applied' | 'unknown' | 'partly applied' | undefined
+  /** What became of the fenced transaction that failed with this error, or else of the lease's latest one. */
+  readonly transactionOutcome: 'committed' | 'rolled back' | 'unknown' | undefined
   /** For QUORLOCK_STALE, the larger token that the protected resource has seen. */
   readonly currentFence: number | undefined
   /**

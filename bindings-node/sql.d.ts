@@ -96,8 +96,16 @@ export type ConnectionOf<Db> = Db extends { readonly totalCount: number; connect
 export interface SqlExecutor {
   /** The kind of database. */
   dialect: 'postgresql' | 'mysql' | 'mariadb' | 'sqlite'
-  /** Runs a statement in the transaction. It returns or resolves to an array of rows, or to the result of pg or mysql2. */
+  /** Runs a statement in the transaction. It returns or resolves to an array of rows, or to the result of pg, mysql2 or Sequelize. */
   query(sql: string): unknown
+}
+
+/** Like {@link SqlExecutor}, for a library that prepares its statements. Their text is then the same for every lease. */
+export interface ParameterizedSqlExecutor extends Pick<SqlExecutor, 'dialect'> {
+  /** Asks for placeholders instead of complete SQL: `$1` in PostgreSQL, and otherwise `?`. */
+  parameters: true
+  /** Runs a statement with these values in the transaction. */
+  query(sql: string, values: string[]): unknown
 }
 
 /**
@@ -106,12 +114,16 @@ export interface SqlExecutor {
  * It commits when `body` resolves, and rolls back when it rejects. Do all your reads and writes on the connection that `body` receives,
  * and do not commit or roll back there. `body` runs at most once. Writers that do not use a fenced transaction are not stopped.
  * That connection is a proxy. It refuses BEGIN, COMMIT and ROLLBACK, and any statement after `body` has settled, with QUORLOCK_INVALID.
+ *
+ * Any error of the transaction, also yours or the driver's, gets a `transactionOutcome`: `'rolled back'` or `'unknown'`. A later
+ * QUORLOCK_LOST of the lease has one too, which may be `'committed'`.
  * @param db A pool, or a connection that is not in a transaction.
  * @param lease The lease of a lock, write lock, multi-lock, election or run-once job.
  * @returns What `body` returned.
  * @throws {QuorlockError} QUORLOCK_STALE if a newer holder has committed a transaction. QUORLOCK_LOST or QUORLOCK_CLOSED if the lease
  * has ended. QUORLOCK_BUSY if an earlier transaction did not end within `wait`. QUORLOCK_REFUSED if the table is missing.
- * @throws {QuorlockError} QUORLOCK_INVALID if the lease is shared or has a TTL above 24 h, or `db` is in a transaction.
+ * @throws {QuorlockError} QUORLOCK_INVALID if the lease is shared or has a TTL above 24 h, `db` is in a transaction, or the
+ * transaction has ended inside `body`.
  */
 export function fencedTransaction<Db extends SqlDatabase, T>(db: Db, lease: Lease, body: (connection: ConnectionOf<Db>) => T): Promise<Awaited<T>>
 /** Like the first form, with options. */
@@ -124,17 +136,19 @@ export function fencedTransaction<Db extends SqlDatabase, T>(
 
 /**
  * Fences the rest of a transaction that you or your ORM will commit. Await it before you read, and roll back if it rejects. Rolling back
- * to an earlier savepoint undoes the claim.
+ * to an earlier savepoint undoes the claim. Every read must then reach the database in that transaction, and not an ORM's identity map.
  * @throws {QuorlockError} QUORLOCK_CONFLICT if the transaction's snapshot is outdated: retry the whole transaction. QUORLOCK_INVALID if no
  * transaction is open. The other errors are those of {@link fencedTransaction}.
  */
+export function claimFence(db: ParameterizedSqlExecutor, lease: Lease, options?: ClaimOptions): Promise<void>
+/** Like the first form, for a function that gets complete SQL. */
 export function claimFence(db: SqlExecutor, lease: Lease, options?: ClaimOptions): Promise<void>
 /** Like the first form, on a driver's connection. */
 export function claimFence(db: SqlDatabase, lease: Lease, options?: ClaimOptions): Promise<void>
 
 /**
- * Creates the table `quorlock_fences` unless it exists.
- * @throws {QuorlockError} QUORLOCK_INVALID if `db` is in a transaction.
+ * Creates the table `quorlock_fences` unless it exists. In an open transaction, such as a migration's, it does not commit.
+ * @throws {QuorlockError} QUORLOCK_INVALID if `db` is in a transaction of MySQL, which CREATE TABLE would commit.
  */
 export function createFenceTable(db: SqlDatabase): Promise<void>
 

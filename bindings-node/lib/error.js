@@ -15,6 +15,7 @@ class QuorlockError extends Error {
     this.attempts = failure.attempts
     this.elapsed = failure.elapsed
     this.outcome = failure.outcome
+    this.transactionOutcome = failure.transactionOutcome
     this.currentFence = failure.currentFence
   }
 
@@ -31,8 +32,8 @@ class QuorlockError extends Error {
   }
 
   toJSON() {
-    const { name, code, kind, message, lockName, label, servers, attempts, elapsed, outcome, currentFence } = this
-    return { name, code, kind, message, lockName, label, servers, attempts, elapsed, outcome, currentFence }
+    const { name, code, kind, message, lockName, label, servers, attempts, elapsed, outcome, transactionOutcome, currentFence } = this
+    return { name, code, kind, message, lockName, label, servers, attempts, elapsed, outcome, transactionOutcome, currentFence }
   }
 }
 Object.defineProperty(QuorlockError, brand, { value: true })

@@ -3,37 +3,35 @@
 const { setImmediate } = require('node:timers/promises')
 const { QuorlockError, invalidSecret, orThrow } = require('./error.js')
 const { check, checkOptions, is } = require('./options.js')
-const { adapt, describeError, firstColumn, invalidDb } = require('./sql_adapters.js')
-const { runGuarded, unguarded } = require('./sql_guard.js')
-const { hasRun } = require('./unfinished.js')
+const { adapt, describeError, firstColumn, invalidDb, native } = require('./sql_adapters.js')
+const { Block } = require('./sql_block.js')
+const { unguarded } = require('./sql_guard.js')
 
 /**
  * @typedef {import('./sql_adapters.js').Adapter} Adapter
  * @typedef {import('./sql_adapters.js').Pool} Pool
+ * @typedef {{ dialect: string, placeholders?: string | undefined }} Syntax
  */
 
 const IN_TRANSACTION = 'is already in a transaction: use a connection of its own, or claimFence() to fence that transaction'
-
-// Loaded on first use, because the other functions of quorlock/sql work without the native library.
-const native = () => require('./native.js')
 
 // The connections with a transaction of ours. A driver reports one only after BEGIN has returned, too late for a concurrent caller.
 const inUse = new WeakSet()
 
 /**
- * Validates the arguments, and returns a function that runs the claim once.
- * @type {(dialect: string, lease: unknown, options: unknown, firstStatement: boolean) => (db: Pick<Adapter, 'query'>) => Promise<void>}
+ * Validates the arguments, and returns a function that runs the claim once. With a `block`, the claim is its transaction's first statement.
+ * @type {(syntax: Syntax, lease: unknown, options: unknown, block?: Block) => (db: Pick<Adapter, 'query'>) => Promise<void>}
  */
-function prepareClaim(dialect, lease, options, firstStatement) {
+function prepareClaim({ dialect, placeholders }, lease, options, block) {
   const { Lease, nativeOf } = require('./lease.js')
   if (!(lease instanceof Lease)) throw invalidSecret('lease', lease, 'must be a lease')
   const { wait, idleTimeout } = checkOptions(options, { wait: is.number, idleTimeout: is.number })
-  const claim = orThrow(native().sqlClaim(nativeOf(lease), dialect, firstStatement, wait, idleTimeout))
+  const claim = orThrow(native().sqlClaim(nativeOf(lease), dialect, block !== undefined, wait, idleTimeout, placeholders, block?.savepoint))
   return async (db) => {
     let unexpected
     for (let sql = claim.statement(); sql; sql = claim.statement()) {
       try {
-        claim.succeeded(firstColumn(await db.query(sql)))
+        claim.succeeded(firstColumn(await db.query(sql, claim.parameters())))
       } catch (error) {
         const { code, message } = describeError(error, dialect)
         if (!claim.failed(code, message)) unexpected ??= error
@@ -45,10 +43,10 @@ function prepareClaim(dialect, lease, options, firstStatement) {
 }
 
 /**
- * Runs `work` in a new transaction, on one connection.
- * @type {<T>(source: Adapter | Pool, work: (db: Adapter) => Promise<T>) => Promise<T>}
+ * Runs `work` in a new transaction, on one connection. If `mayJoin`, it also runs in one that the caller has begun, and does not commit.
+ * @type {<T>(source: Adapter | Pool, work: (db: Adapter) => Promise<T>, mayJoin?: boolean) => Promise<T>}
  */
-async function transaction(source, work) {
+async function transaction(source, work, mayJoin = false) {
   const db = 'connect' in source ? await source.connect() : source
   // Programs share one SQLite connection. A transaction that waits for no I/O ends within this turn of the event loop.
   if (db.dialect === 'sqlite' && inUse.has(db.handle)) await setImmediate()
@@ -56,60 +54,79 @@ async function transaction(source, work) {
   inUse.add(db.handle)
   let ended = false
   try {
-    if (!(await db.begin())) throw invalidDb(db.handle, IN_TRANSACTION)
+    if (!(await db.begin())) {
+      if (mayJoin && db === source) return await work(db)
+      throw invalidDb(db.handle, IN_TRANSACTION)
+    }
     try {
       const result = await work(db)
-      if ((await db.query('COMMIT')).command === 'ROLLBACK') throw rolledBack()
+      // Other code that shares the connection may have aborted the transaction, and PostgreSQL then answers COMMIT like this.
+      if ((await db.query('COMMIT')).command === 'ROLLBACK') throw Block.aborted()
       ended = true
       return result
     } catch (error) {
-      ended = await db.query('ROLLBACK').then(() => true, () => false)
+      ended = await succeeds(db.query('ROLLBACK'))
       throw error
     }
   } finally {
+    if (ended && db.reset) ended = await succeeds(db.reset())
     inUse.delete(db.handle)
     db.release?.(!ended)
   }
 }
 
-function rolledBack() {
-  const message = 'cannot commit: PostgreSQL rolled the transaction back, because one of its statements had failed'
-  return new QuorlockError({ code: 'QUORLOCK_REFUSED', kind: 'refused', message, outcome: 'not applied', servers: [], attempts: 1, elapsed: 0 })
-}
+/** @type {(work: Promise<unknown>) => Promise<boolean>} */
+const succeeds = (work) => work.then(() => true, () => false)
 
-/** @type {(db: unknown, lease: unknown, options: any, body?: any) => Promise<unknown>} */
+/** @type {(db: unknown, lease: any, options: any, body?: any) => Promise<unknown>} */
 async function fencedTransaction(db, lease, options, body) {
   if (body === undefined) [options, body] = [undefined, options]
   check('body', body, is.body)
   const source = adapt(unguarded(db))
   for (let attempts = 1; ; attempts++) {
-    const claim = prepareClaim(source.dialect, lease, options, true)
+    const block = new Block(source.dialect, lease)
+    const claim = prepareClaim(source, lease, options, block)
     let claimed = false
+    block.report('unknown')
     try {
-      return await transaction(source, async (connection) => {
+      const result = await transaction(source, async (connection) => {
         await claim(connection)
         claimed = true
-        return hasRun(await runGuarded(connection, body), body)
+        return block.run(connection, body)
       })
+      block.report('committed')
+      return result
     } catch (error) {
+      block.reportFailure(error)
       const conflict = error instanceof QuorlockError && error.code === 'QUORLOCK_CONFLICT'
       if (claimed || !conflict || attempts >= native().MAX_CLAIM_ATTEMPTS) throw error
     }
   }
 }
 
+/**
+ * Adapts a caller's function. It gets complete SQL, unless it asks for parameters.
+ * @type {(executor: any) => Syntax & Pick<Adapter, 'query'>}
+ */
+function adaptExecutor(executor) {
+  const { dialect, parameters } = executor
+  if (!check('parameters', parameters ?? false, is.boolean)) return { dialect, query: (sql) => executor.query(sql) }
+  return { dialect, placeholders: /postgres/i.test(dialect) ? '$1' : '?', query: (sql, values) => executor.query(sql, values) }
+}
+
 /** @type {(db: any, lease: unknown, options?: unknown) => Promise<void>} */
 async function claimFence(db, lease, options) {
-  const connection = typeof db?.dialect === 'string' && typeof db.query === 'function' ? db : adapt(unguarded(db))
+  const connection = typeof db?.dialect === 'string' && typeof db.query === 'function' ? adaptExecutor(db) : adapt(unguarded(db))
   if ('connect' in connection) throw invalidDb(db, "is a pool: pass the transaction's own connection")
-  await prepareClaim(connection.dialect, lease, options, false)(connection)
+  await prepareClaim(connection, lease, options)(connection)
 }
 
 /** @type {(db: unknown) => Promise<void>} */
 async function createFenceTable(db) {
   const source = adapt(db)
   const sql = orThrow(native().createTableStatement(source.dialect))
-  await transaction(source, (connection) => connection.query(sql))
+  // MySQL's CREATE TABLE would commit the caller's transaction.
+  await transaction(source, (connection) => connection.query(sql), source.dialect !== 'mysql')
 }
 
 /** @type {(db: unknown, options?: unknown) => Promise<number>} */

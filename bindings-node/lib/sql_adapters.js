@@ -6,16 +6,24 @@ const { invalid } = require('./error.js')
  * @typedef {object} Adapter
  * @property {string} dialect
  * @property {any} handle What the caller's function receives.
- * @property {(sql: string) => Promise<any>} query Resolves to the driver's result.
+ * @property {string} placeholders The marker of a statement's first parameter.
+ * @property {(sql: string, values?: string[]) => Promise<any>} query Resolves to the driver's result.
  * @property {(sql: string) => Promise<number>} count Resolves to the number of affected rows.
  * @property {() => Promise<boolean>} begin Resolves to false, with no effect, if a transaction is already open.
+ * @property {() => Promise<unknown>} [reset] Restores the connection's settings after a commit or rollback.
+ * @property {() => boolean} [isIdle] Whether the database has reported that no transaction is open.
+ * @property {() => Promise<boolean>} [hasStarted] Asks a database that does not report it whether a transaction is open.
  * @property {(broken: boolean) => void} [release] Returns a connection to its pool.
  *
- * @typedef {{ dialect: string, connect: () => Promise<Adapter> }} Pool
+ * @typedef {{ dialect: string, placeholders: string, connect: () => Promise<Adapter> }} Pool
  */
 
 const ACTIVE_SQL_TRANSACTION = '25001'
-const ER_CANT_CHANGE_TX_CHARACTERISTICS = '1568'
+const SERVER_STATUS_AUTOCOMMIT = 2
+const MAX_WRAPPED_ERRORS = 8
+
+// Loaded on first use, because the other functions of quorlock/sql work without the native library.
+const native = () => require('./native.js')
 
 /** @type {(value: any, ...methods: string[]) => boolean} */
 const can = (value, ...methods) => methods.every((method) => typeof value?.[method] === 'function')
@@ -28,7 +36,9 @@ const invalidDb = (db, reason) => invalid('db', db?.constructor?.name ?? typeof 
 const postgresql = (client) => ({
   dialect: 'postgresql',
   handle: client,
-  query: (sql) => client.query(sql),
+  placeholders: '$1',
+  query: (sql, values) => (values?.length ? client.query(sql, values) : client.query(sql)),
+  isIdle: () => client.getTransactionStatus?.() === 'I',
   count: async (sql) => (await client.query(sql)).rowCount,
   async begin() {
     let nested = ['T', 'E'].includes(client.getTransactionStatus?.())
@@ -47,6 +57,7 @@ const postgresql = (client) => ({
 /** @type {(pool: any) => Pool} */
 const postgresqlPool = (pool) => ({
   dialect: 'postgresql',
+  placeholders: '$1',
   async connect() {
     const client = await pool.connect()
     // Without a listener, a connection that the server closes would crash the process. The next query reports it instead.
@@ -62,27 +73,39 @@ const postgresqlPool = (pool) => ({
 })
 
 /** @type {(connection: any, handle: any) => Adapter} */
-const mysql = (connection, handle) => ({
-  dialect: 'mysql',
-  handle,
-  query: (sql) => connection.query({ sql, nestTables: false }),
-  count: async (sql) => (await connection.query(sql))[0].affectedRows,
-  async begin() {
-    // BEGIN would silently commit an open transaction, and this statement fails in one.
+function mysql(connection, handle) {
+  let autocommits = false
+  // Resolves to undefined in a transaction, and otherwise to the server's status flags.
+  async function probe() {
     try {
-      await connection.query('SET TRANSACTION READ WRITE')
+      return Number((await connection.query(native().MYSQL_TRANSACTION_PROBE))[0].serverStatus)
     } catch (error) {
-      if (describeError(error, 'mysql').code === ER_CANT_CHANGE_TX_CHARACTERISTICS) return false
+      if (describeError(error, 'mysql').code === native().MYSQL_TRANSACTION_STARTED) return undefined
       throw error
     }
-    await connection.query('BEGIN')
-    return true
-  },
-})
+  }
+  return {
+    dialect: 'mysql',
+    handle,
+    placeholders: '?',
+    query: (sql, values) => (values?.length ? connection.execute({ sql, nestTables: false }, values) : connection.query({ sql, nestTables: false })),
+    count: async (sql) => (await connection.query(sql))[0].affectedRows,
+    hasStarted: async () => (await probe()) === undefined,
+    async begin() {
+      const status = await probe()
+      if (status === undefined) return false
+      autocommits = (status & SERVER_STATUS_AUTOCOMMIT) !== 0
+      await connection.query(autocommits ? native().MYSQL_AUTOCOMMIT_OFF : 'BEGIN')
+      return true
+    },
+    reset: async () => autocommits && connection.query(native().MYSQL_AUTOCOMMIT_ON),
+  }
+}
 
 /** @type {(pool: any, withCallbacks: boolean) => Pool} */
 const mysqlPool = (pool, withCallbacks) => ({
   dialect: 'mysql',
+  placeholders: '?',
   async connect() {
     const connection = await pool.getConnection()
     const release = (/** @type {boolean} */ broken) => (broken ? connection.destroy() : connection.release())
@@ -94,10 +117,12 @@ const mysqlPool = (pool, withCallbacks) => ({
 const sqlite = (db) => ({
   dialect: 'sqlite',
   handle: db,
-  async query(sql) {
+  placeholders: '?',
+  async query(sql, values = []) {
     const statement = db.prepare(sql)
-    return statement.reader === false ? statement.run() : statement.all()
+    return statement.reader === false ? statement.run(...values) : statement.all(...values)
   },
+  isIdle: () => (db.inTransaction ?? db.isTransaction) === false,
   count: async (sql) => Number(db.prepare(sql).run().changes),
   async begin() {
     if (db.inTransaction ?? db.isTransaction) return false
@@ -118,15 +143,18 @@ function adapt(db) {
   throw invalidDb(db, 'must come from pg, mysql2, better-sqlite3 or node:sqlite; with an ORM, use claimFence({ dialect, query }, lease)')
 }
 
+/** @type {(value: unknown) => boolean} */
+const isObject = (value) => typeof value === 'object' && value !== null
+
 /**
- * Returns the first column of a result, which is an array of rows, pg's `{ rows }` or mysql2's `[rows, fields]`.
+ * Returns the first column of a result, which is an array of rows, pg's `{ rows }`, or the `[rows, metadata]` of mysql2 and Sequelize.
  * @type {(result: any) => number[]}
  */
 function firstColumn(result) {
-  const hasFields = Array.isArray(result) && result.length === 2 && (result[1] === undefined || typeof result[1]?.[0] === 'object')
-  const rows = hasFields ? result[0] : (result?.rows ?? result)
+  const isPair = Array.isArray(result) && result.length === 2 && Array.isArray(result[0]) && result[0].every(isObject)
+  const rows = isPair ? result[0] : (result?.rows ?? result)
   // Dropping what is not an integer makes the claim fail for missing rows.
-  return Array.isArray(rows) ? rows.map((row) => Number(Object.values(row)[0])).filter(Number.isSafeInteger) : []
+  return Array.isArray(rows) ? rows.filter(isObject).map((row) => Number(Object.values(row)[0])).filter(Number.isSafeInteger) : []
 }
 
 /**
@@ -134,9 +162,14 @@ function firstColumn(result) {
  * @type {(error: any, dialect: string) => { code: string, message: string }}
  */
 function describeError(error, dialect) {
-  if (error?.cause) return describeError(error.cause, dialect)
-  const code = /mysql|mariadb/i.test(dialect) ? error?.errno : (error?.errcode ?? error?.code)
-  return { code: String(code), message: String(error?.message) }
+  for (let depth = 0; depth < MAX_WRAPPED_ERRORS; depth++) {
+    // The standard property, and those of Sequelize, TypeORM and Prisma.
+    const inner = [error?.cause, error?.original, error?.driverError, error?.meta?.driverAdapterError].find(isObject)
+    if (inner === undefined) break
+    error = inner
+  }
+  const code = error?.originalCode ?? (/mysql|mariadb/i.test(dialect) ? error?.errno : (error?.errcode ?? error?.code))
+  return { code: String(code), message: String(error?.originalMessage ?? error?.message) }
 }
 
-module.exports = { adapt, describeError, firstColumn, invalidDb }
+module.exports = { adapt, describeError, firstColumn, invalidDb, native }

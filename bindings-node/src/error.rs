@@ -26,6 +26,8 @@ pub struct Failure {
     pub elapsed: f64,
     /// For a write that failed: whether it took effect.
     pub outcome: Option<String>,
+    /// What became of the lease's latest fenced transaction.
+    pub transaction_outcome: Option<String>,
     /// For a stale fence: the largest that was seen.
     pub current_fence: Option<f64>,
 }
@@ -57,6 +59,7 @@ impl From<Error> for Failure {
             attempts: error.attempts(),
             elapsed: error.elapsed().as_secs_f64() * 1000.0,
             outcome: error.outcome().map(|o| o.name().to_owned()),
+            transaction_outcome: error.transaction_outcome().map(|o| o.name().to_owned()),
             current_fence: error.current_fence().map(|fence| fence as f64),
         }
     }

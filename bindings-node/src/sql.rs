@@ -11,6 +11,22 @@ use std::time::Duration;
 #[napi]
 pub const MAX_CLAIM_ATTEMPTS: u32 = sql::MAX_CLAIM_ATTEMPTS;
 
+/// See `quorlock::sql::mysql::AUTOCOMMIT_OFF`.
+#[napi]
+pub const MYSQL_AUTOCOMMIT_OFF: &str = sql::mysql::AUTOCOMMIT_OFF;
+
+/// See `quorlock::sql::mysql::AUTOCOMMIT_ON`.
+#[napi]
+pub const MYSQL_AUTOCOMMIT_ON: &str = sql::mysql::AUTOCOMMIT_ON;
+
+/// See `quorlock::sql::mysql::TRANSACTION_PROBE`.
+#[napi]
+pub const MYSQL_TRANSACTION_PROBE: &str = sql::mysql::TRANSACTION_PROBE;
+
+/// See `quorlock::sql::mysql::TRANSACTION_STARTED`.
+#[napi]
+pub const MYSQL_TRANSACTION_STARTED: &str = sql::mysql::TRANSACTION_STARTED;
+
 /// See `quorlock::sql::Claim`.
 #[napi]
 pub struct Claim(sql::Claim);
@@ -23,12 +39,16 @@ pub fn sql_claim(
     first_statement: bool,
     wait: Option<f64>,
     idle_timeout: Option<f64>,
+    placeholders: Option<String>,
+    block: Option<&SqlBlock>,
 ) -> Either<Claim, Failure> {
     or_failure(dialect.parse().and_then(|dialect| {
         let mut options = sql::ClaimOptions::default();
         options.first_statement = first_statement;
         options.wait = millis("wait", wait)?;
         options.idle_timeout = millis("idle_timeout", idle_timeout)?;
+        options.placeholders = placeholders.as_deref().map(str::parse).transpose()?;
+        options.block = block.map(|block| block.0);
         sql::Claim::new(&lease.core().lease, dialect, options).map(Claim)
     }))
 }
@@ -38,6 +58,11 @@ impl Claim {
     #[napi(catch_unwind)]
     pub fn statement(&self) -> Option<String> {
         self.0.statement().map(str::to_owned)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn parameters(&self) -> Vec<String> {
+        self.0.parameters().to_vec()
     }
 
     #[napi(catch_unwind)]
@@ -55,6 +80,55 @@ impl Claim {
     pub fn finish(&self, lease: &Lease) -> Option<Failure> {
         self.0.finish(&lease.core().lease).err().map(Into::into)
     }
+}
+
+/// See `quorlock::sql::Block`.
+#[napi]
+pub struct SqlBlock(sql::Block);
+
+/// Creates the only block of a transaction.
+#[napi(catch_unwind)]
+pub fn outermost_sql_block(dialect: String) -> Either<SqlBlock, Failure> {
+    or_failure(dialect.parse().map(|dialect| SqlBlock(sql::Block::new(dialect, 0))))
+}
+
+#[napi]
+impl SqlBlock {
+    #[napi(catch_unwind)]
+    pub fn before_commit(&self) -> String {
+        self.0.before_commit()
+    }
+
+    #[napi(catch_unwind)]
+    pub fn before_rollback(&self) -> String {
+        self.0.before_rollback()
+    }
+
+    #[napi(catch_unwind)]
+    pub fn failed(&self, code: String, message: String) -> Option<Failure> {
+        self.0.failed(&code, &message).map(Into::into)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn ended(&self) -> Failure {
+        sql::Block::ended().into()
+    }
+
+    #[napi(catch_unwind)]
+    pub fn outcome_after_end(&self, code: String) -> &'static str {
+        self.0.outcome_after_end(&code).name()
+    }
+
+    #[napi(catch_unwind)]
+    pub fn outcome_of_failed_commit(&self, code: String) -> &'static str {
+        self.0.outcome_of_failed_commit(&code).name()
+    }
+}
+
+/// See `quorlock::sql::record_outcome`.
+#[napi(catch_unwind)]
+pub fn record_transaction_outcome(lease: &Lease, outcome: String) -> Option<Failure> {
+    outcome.parse().map(|outcome| sql::record_outcome(&lease.core().lease, outcome)).err().map(Into::into)
 }
 
 /// See `quorlock::sql::create_table_statement`.

@@ -81,6 +81,29 @@ function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLO
     assert.equal(await balance(db), 0)
   })
 
+  test(`${name}: the database notices an end that the proxy has missed`, async (t) => {
+    const db = await open(t)
+    const { lease } = await setUp(t, db)
+    const commit = (tx) => deposit(tx).then(() => run(tx, '/* a script */ COMMIT'))
+    for (const body of [commit, (tx) => commit(tx).then(() => deposit(tx))]) {
+      assert.equal((await fails(fencedTransaction(db, lease, body), 'QUORLOCK_INVALID')).transactionOutcome, 'unknown')
+    }
+    assert.equal(await balance(db), 2)
+    // The connection is in autocommit mode again.
+    await deposit(db)
+    assert.equal(await balance(await open(t)), 3)
+  })
+
+  test(`${name}: errors say what became of the transaction`, async (t) => {
+    const db = await open(t)
+    const { client, old, lease } = await setUp(t, db)
+    await assert.rejects(fencedTransaction(db, lease, () => Promise.reject(new RangeError())), { name: 'RangeError', transactionOutcome: 'rolled back' })
+    await fencedTransaction(db, lease, deposit)
+    await assert.rejects(fencedTransaction(db, old, deposit), { code: 'QUORLOCK_STALE', transactionOutcome: 'rolled back' })
+    const losing = client.withLock('other', (held) => fencedTransaction(db, held, () => client.breakLock('other')))
+    await assert.rejects(losing, { code: 'QUORLOCK_LOST', transactionOutcome: 'committed', message: /transaction was committed/ })
+  })
+
   if (pool) return
   test(`${name}: an open transaction is fenced only by claimFence, and only with a current snapshot`, async (t) => {
     const [db, other] = [await open(t), await open(t)]
@@ -88,7 +111,7 @@ function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLO
     await run(db, 'BEGIN')
     await balance(db)
     await fails(fencedTransaction(db, lease, deposit), 'QUORLOCK_INVALID')
-    await fails(createFenceTable(db), 'QUORLOCK_INVALID')
+    await (name.startsWith('mysql') ? fails(createFenceTable(db), 'QUORLOCK_INVALID') : createFenceTable(db))
     await fencedTransaction(other, old, deposit)
     await fails(claimFence(db, lease), conflict)
     await run(db, 'ROLLBACK')
@@ -110,6 +133,15 @@ function sqliteCases(name, Database, options) {
     return db
   }
   cases(name, open, { concurrent: true, ...options })
+
+  test(`${name}: nothing runs after a caught error that has ended the transaction`, async (t) => {
+    const db = open(t)
+    const { lease } = await setUp(t, db)
+    db.exec('CREATE UNIQUE INDEX balances ON account (balance)')
+    const retrying = (tx) => deposit(tx).then(() => run(tx, 'INSERT OR ROLLBACK INTO account VALUES (1)')).catch(() => deposit(tx))
+    await fails(fencedTransaction(db, lease, retrying), 'QUORLOCK_INVALID')
+    assert.equal(await balance(db), 0)
+  })
 }
 
 module.exports = { balance, cases, deposit, run, setUp, sqliteCases }

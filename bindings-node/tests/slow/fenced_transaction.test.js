@@ -7,7 +7,7 @@ const { join } = require('node:path')
 const { createInterface } = require('node:readline')
 const { after, before, test } = require('node:test')
 const pg = require('pg')
-const { fencedTransaction } = require('../../lib/sql.js')
+const { claimFence, fencedTransaction } = require('../../lib/sql.js')
 const { balance, cases, deposit, run, setUp, sqliteCases } = require('../fenced_transaction_cases.js')
 const { fails, package_ } = require('../helpers.js')
 
@@ -50,16 +50,68 @@ test('pg: a caught error does not pass for a commit', async (t) => {
   await fails(fencedTransaction(pool, lease, (tx) => tx.query('SELECT 1 / 0').catch(() => {})), 'QUORLOCK_REFUSED')
 })
 
+test('pg: a commit that fails has rolled back only if the database says so', async (t) => {
+  const pool = await pgPool(t)
+  const { lease } = await setUp(t, pool)
+  for (const [action, transactionOutcome] of [["RAISE 'no'", 'rolled back'], ['PERFORM pg_terminate_backend(pg_backend_pid())', 'unknown']]) {
+    await pool.query(`DROP FUNCTION IF EXISTS at_commit CASCADE; CREATE FUNCTION at_commit() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN ${action}; END $$`)
+    await pool.query('CREATE CONSTRAINT TRIGGER at_commit AFTER UPDATE ON account INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION at_commit()')
+    await assert.rejects(fencedTransaction(pool, lease, deposit), { transactionOutcome })
+  }
+})
+
+test('mysql2: claims reuse their prepared statements, which lock only their own rows', async (t) => {
+  const open = closing(() => require('mysql2/promise').createConnection(servers.mariadb.url))
+  const connections = [await open(t), await open(t)]
+  const { client } = await setUp(t, connections[0])
+  for (let round = 0; round < 3; round++) {
+    for (const [index, db] of connections.entries()) {
+      await client.withLock(`orders/${index}`, (lease) => db.beginTransaction().then(() => claimFence(db, lease, { wait: 1_000 })))
+    }
+    for (const db of connections) await db.commit()
+  }
+  assert.equal((await run(connections[0], "SHOW SESSION STATUS LIKE 'Com_stmt_prepare'"))[0].Value, '4')
+})
+
 for (const driver of ['mysql2', 'mysql2/promise']) {
   cases(`${driver} connection`, closing(() => require(driver).createConnection(servers.mariadb.url)))
   cases(`${driver} pool`, closing(() => require(driver).createPool(servers.mariadb.url)), { pool: true })
 
-  test(`${driver}: nothing runs after a caught deadlock`, async (t) => {
+  // Runs `body` in a transaction that loses a deadlock at `deadlock(tx)`. Nothing may be committed.
+  async function withDeadlock(t, body, expected) {
+    const pool = await closing(() => require(driver).createPool(servers.mariadb.url))(t)
+    const rival = await closing(() => require('mysql2/promise').createConnection(servers.mariadb.url))(t)
+    const { lease } = await setUp(t, pool)
+    await rival.query('CREATE OR REPLACE TABLE counter (id INT PRIMARY KEY)')
+    await rival.query('BEGIN')
+    await rival.query('INSERT INTO counter SELECT seq FROM seq_1_to_50') // MySQL rolls back the smaller transaction.
+    let waiting
+    const transfer = async (tx) => {
+      await deposit(tx)
+      waiting = rival.query('SELECT * FROM account FOR UPDATE').then(() => rival.query('ROLLBACK'))
+      return body(tx, () => run(tx, 'DELETE FROM counter WHERE id = 1'))
+    }
+    await assert.rejects(fencedTransaction(pool, lease, transfer), expected)
+    await waiting
+    assert.equal(await balance(pool), 0)
+  }
+
+  test(`${driver}: nothing runs after a caught deadlock`, (t) =>
+    withDeadlock(t, (tx, deadlock) => deadlock().catch(() => deposit(tx)), { errno: 1213, transactionOutcome: 'rolled back' }))
+
+  test(`${driver}: a statement that is queued behind a deadlock does not commit`, (t) =>
+    withDeadlock(t, (tx, deadlock) => Promise.allSettled([deadlock(), run(tx, 'UPDATE account SET balance = 7')]), { code: 'QUORLOCK_INVALID' }))
+
+  test(`${driver}: the transaction continues after a caught error that has not ended it`, async (t) => {
     const pool = await closing(() => require(driver).createPool(servers.mariadb.url))(t)
     const { lease } = await setUp(t, pool)
-    const retrying = (tx) => run(tx, "SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213").catch(() => deposit(tx))
-    await assert.rejects(fencedTransaction(pool, lease, retrying), { errno: 1213 })
-    assert.equal(await balance(pool), 0)
+    await fencedTransaction(pool, lease, async (tx) => {
+      await run(tx, 'SAVEPOINT mine')
+      await assert.rejects(run(tx, "SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205"), { errno: 1205 })
+      await run(tx, 'ROLLBACK TO SAVEPOINT mine')
+      await deposit(tx)
+    })
+    assert.equal(await balance(pool), 1)
   })
 }
 sqliteCases('better-sqlite3', require('better-sqlite3'))

@@ -66,5 +66,6 @@ export async function transactions(lease: Lease): Promise<number | null> {
   await fencedTransaction(callbacks.createPool(''), lease, (tx) => tx satisfies callbacks.PoolConnection)
   await fencedTransaction(new Client(), lease, (tx) => tx satisfies Client)
   await claimFence({ dialect: 'postgresql', query: (sql) => new Client().query(sql) }, lease, { wait: 1_000 })
+  await claimFence({ dialect: 'mysql', parameters: true, query: (sql, values) => mysql.createPool('').execute(sql, values) }, lease)
   return fencedTransaction(new Pool(), lease, { idleTimeout: 1_000 }, async (tx) => (await tx.query(tx.escapeLiteral(''))).rowCount)
 }
