@@ -110,7 +110,7 @@ class SqlAlchemy(Adapter):
         else:
             # The code that has called `begin` will commit.
             transaction, self.commits = self.db.begin_nested(), False
-        stack.enter_context(transaction)
+        self._root = stack.enter_context(transaction)
         # An event listener may have read already.
         return not (is_open or await self.mysql_has_started())
 
@@ -154,6 +154,9 @@ class SqlAlchemy(Adapter):
         return "rolled back" if self._has_rolled_back else "unknown"
 
     def flush(self) -> None:
+        # SQLAlchemy releases the block's open savepoints at the commit, but releasing ours would end them first.
+        while (nested := self.db.get_nested_transaction()) not in (None, self._root):
+            nested.commit()
         if self._is_session:
             self.db.flush()
 

@@ -90,6 +90,16 @@ def test_inside_a_sessions_begin_the_block_is_a_savepoint(engine, other, leases)
     assert run(other, "SELECT balance FROM account ORDER BY id") == [1, 0]
 
 
+@on_databases()
+def test_a_savepoint_that_the_block_leaves_open_is_committed(engine, other, leases):
+    with orm.Session(engine) as session, engine.connect() as connection:
+        for db in (session, connection):
+            with fenced_transaction(db, leases[1]):
+                db.begin_nested()
+                db.execute(sqlalchemy.text("UPDATE account SET balance = balance + 1"))
+    assert balance(other) == 2
+
+
 @on_databases("postgresql")
 @pytest.mark.parametrize("mode", ["rollback_only", "create_savepoint"])
 def test_a_session_that_has_joined_a_transaction_does_not_know_its_outcome(mode, engine, other, leases):
