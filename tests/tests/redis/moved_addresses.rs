@@ -90,9 +90,9 @@ mod slow {
 
     #[test]
     fn a_former_primary_that_has_restarted_is_followed_only_after_a_minute() {
-        let former = Server::start();
-        let current = successor(&former);
-        // Its snapshot has the replication ID that it once shared with the current primary.
+        let current = Server::start();
+        let former = current.replica();
+        // With the snapshot, it loads the current primary's replication ID, and looks as if it had been promoted.
         former.cmd(&["SAVE"]);
         former.kill();
         former.start_with_data();

@@ -92,6 +92,15 @@ impl Info {
         self.former_replication_id.is_some()
     }
 
+    /// Forgets a former replication ID that the server has only loaded from a snapshot, as Redis does from version 7.
+    pub(crate) async fn forget_loaded_id(&mut self, connection: &MultiplexedConnection) -> Result<(), BackendError> {
+        if self.was_promoted() {
+            let stats = into_string(send_command(connection.clone(), redis::cmd("INFO").arg("stats")).await?);
+            self.former_replication_id.take_if(|_| stats.lines().any(|line| line == "total_net_repl_input_bytes:0"));
+        }
+        Ok(())
+    }
+
     /// Whether this primary has taken over from `other`: it was its replica, or `other` is no primary any more.
     pub(super) fn succeeds(&self, other: &Info) -> bool {
         other.role == "slave" || self.former_replication_id.as_ref() == Some(&other.replication_id)

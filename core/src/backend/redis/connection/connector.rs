@@ -52,6 +52,16 @@ impl Connected {
             () = &mut self.driver => Err(closed_by_server()),
         }
     }
+
+    /// See [`Info::forget_loaded_id`].
+    pub(super) async fn forget_loaded_id(&mut self, info: &mut Info) -> Result<(), BackendError> {
+        tokio::select! {
+            result = timeout(HANDSHAKE_TIMEOUT, info.forget_loaded_id(&self.connection)) => {
+                result.unwrap_or_else(|_| Err(BackendError::timed_out(HANDSHAKE_TIMEOUT)))
+            }
+            () = &mut self.driver => Err(closed_by_server()),
+        }
+    }
 }
 
 /// What is sent first on a new connection.

@@ -121,7 +121,8 @@ impl Connector {
 
     /// Identifies the server at `peer`. Fails with READONLY if that is a replica.
     async fn primary_at(&self, peer: Option<SocketAddr>) -> Result<Info, BackendError> {
-        let info = self.connect_for_check(peer).await?.fetch_role().await?;
+        let mut connected = self.connect_for_check(peer).await?;
+        let mut info = connected.fetch_role().await?;
         if info.run_id.is_empty() {
             return Err(BackendError::not_sent("the server does not answer INFO"));
         }
@@ -129,6 +130,9 @@ impl Connector {
             peer.into_iter().for_each(|peer| self.resolver.record_replica(peer));
             let error = BackendError::not_sent("the server is not a primary");
             return Err(BackendError { code: "READONLY".to_owned(), ..error });
+        }
+        if info.uptime < RECENT_START {
+            connected.forget_loaded_id(&mut info).await?;
         }
         Ok(info)
     }
