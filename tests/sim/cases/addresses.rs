@@ -24,6 +24,7 @@ fn a_former_primary_that_restarts_empty_gets_no_client_before_it_is_demoted() {
             server(1).take_name();
             advance(secs(300)).await;
             assert_eq!((warned("has just started"), warned(MOVED), server(0).keys().len()), (1, 0, 0));
+            assert_eq!(warned("several primaries"), 0);
             lease.confirm().await.unwrap();
         });
     }
@@ -66,6 +67,20 @@ fn a_switch_and_its_rollback_are_both_followed_within_30_seconds() {
     };
     case(DnsName, script);
     database_cases([Name], script);
+}
+
+#[test]
+fn an_idle_client_forgets_earlier_moves() {
+    database_cases([Name], async || {
+        let client = client().await;
+        for target in [1, 0, 1, 0] {
+            advance(secs(700)).await;
+            server(target).take_name();
+            let _lease = client.lock(format!("on {target}")).try_acquire().await.unwrap().unwrap();
+            assert!(server(target).has(&format!("lock:{{on {target}}}")));
+        }
+        assert_eq!((warned(MOVED), warned("several primaries")), (4, 0));
+    });
 }
 
 /// The client's own connection makes the other server the least loaded one, so every check finds it.

@@ -26,7 +26,7 @@ const NEW_SERVER_TIME: Duration = Duration::from_secs(60);
 /// A switch and its rollback are followed without delay. Further moves suggest a balancer that prefers the least loaded server.
 const FREE_MOVES: u32 = 2;
 const MAX_DAMPING: Duration = Duration::from_secs(24 * 3600);
-/// After this many checks in a row have found the server in use, earlier findings and moves are forgotten.
+/// After this many intervals in which no check has found another server, earlier findings and moves are forgotten.
 const FORGET_AFTER: u32 = 30;
 
 /// How one kind of address is checked.
@@ -83,25 +83,25 @@ struct Findings<Id> {
     /// The address has led to several primaries in turn.
     is_balanced: bool,
     moves: u32,
-    /// How many checks in a row have found the server in use.
-    unchanged: u32,
+    /// When a check last found another server than the one in use, and whether that was a new one.
+    last_other: Option<(Instant, bool)>,
 }
 
 impl<Id: PartialEq> Findings<Id> {
-    const NONE: Self = Findings { streak: None, is_balanced: false, moves: 0, unchanged: 0 };
+    const NONE: Self = Findings { streak: None, is_balanced: false, moves: 0, last_other: None };
 
     fn record(&mut self, destination: Destination<Id>, policy: &Policy, now: Instant) -> Decision {
-        let least_time = if matches!(destination, Destination::New(_)) { NEW_SERVER_TIME } else { Duration::ZERO };
-        let unchanged = std::mem::take(&mut self.unchanged);
+        if self.last_other.is_some_and(|(at, _)| now > at + FORGET_AFTER * policy.interval.1) {
+            *self = Findings::NONE;
+        }
+        let (is_new, was_new) = (matches!(destination, Destination::New(_)), self.last_other.is_some_and(|it| it.1));
+        if destination != Destination::Current {
+            self.last_other = Some((now, is_new));
+        }
+        let least_time = if is_new { NEW_SERVER_TIME } else { Duration::ZERO };
         let (id, count, since) = match (destination, self.streak.take()) {
-            (Destination::Current, None) if unchanged + 1 < FORGET_AFTER => {
-                self.unchanged = unchanged + 1;
-                return Decision::Stay;
-            }
-            (Destination::Current, None) => {
-                *self = Findings::NONE;
-                return Decision::Stay;
-            }
+            // A new server that has gone again was a former primary, and is no sign of a balancer.
+            (Destination::Current, streak) if streak.is_none() || was_new => return Decision::Stay,
             (Destination::Other(id) | Destination::New(id), None) => (id, 1, now),
             (Destination::Other(id) | Destination::New(id), Some((before, count, since))) if id == before => {
                 (id, count + 1, since)
@@ -240,7 +240,7 @@ mod tests {
         let mut findings = Findings::NONE;
         let seconds: Vec<_> = (0..9).map(|id| until_move(&mut findings, Other(id), Policy::PROMPT).1).collect();
         assert_eq!(seconds, [0, 0, 80, 330, 1290, 5130, 20_490, 81_930, 86_400]);
-        (0..FORGET_AFTER).for_each(|_| _ = findings.record(Current, &Policy::PROMPT, Instant::now()));
+        findings.record(Current, &Policy::PROMPT, Instant::now() + Duration::from_secs(86_400 + 601));
         assert_eq!(until_move(&mut findings, Other(1), Policy::PROMPT), (8, 0));
     }
 
