@@ -49,6 +49,26 @@ fn a_client_without_sentinels_is_no_second_holder_after_a_failover() {
     }
 }
 
+/// A refused connection, unlike a timeout, does not keep the remaining sentinel from deciding.
+#[test]
+fn one_sentinel_of_three_is_not_enough_to_rule_out_a_failover() {
+    case(Sentinels, async || {
+        let (early, _lease) = holder().await;
+        server(3).stop(FOREVER);
+        advance(secs(60)).await;
+        assert_eq!(warned(UNREACHABLE), 0);
+        server(4).stop(FOREVER);
+        let late = client().await;
+        advance(secs(60)).await;
+        assert_eq!(warned(UNREACHABLE), 2);
+        release(&late.lock("b").try_acquire().await.unwrap().unwrap()).await;
+        server(1).stop(FOREVER);
+        for (client, name) in [(early, "c"), (late, "d")] {
+            assert_fails(Unavailable, client.lock(name).try_acquire().await);
+        }
+    });
+}
+
 #[test]
 fn a_lost_replica_stops_no_client_that_has_its_sentinels() {
     case(Sentinels, async || {

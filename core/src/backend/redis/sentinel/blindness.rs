@@ -1,4 +1,4 @@
-//! Protects a client that cannot reach its sentinels, and so would not learn of a failover.
+//! Protects a client that cannot reach most of its sentinels, and so would not learn of a failover.
 //!
 //! The sentinels may just be down, so the client keeps its primary. But a failover promotes a replica, which leaves the primary. So a grant
 //! or a renewal counts only if the primary still has as many replicas afterwards as it had while the sentinels answered.
@@ -25,17 +25,16 @@ impl Sentinels {
         let (server, mut was_blind, mut may_count) = (url.address.location.to_string(), false, true);
         loop {
             let is_blind = self.0.locked().is_blind();
+            // A client may be blind from its start.
+            if may_count && (!is_blind || self.0.locked().replicas == 0) {
+                match timeout(HANDSHAKE_TIMEOUT, info::count_replicas(connection)).await {
+                    Ok(Ok(count)) => self.0.locked().replicas = count,
+                    Ok(Err(error)) if error.permanent => (may_count, self.0.locked().replicas) = (false, 0),
+                    _ => {}
+                }
+            }
             if !is_blind {
                 url.risks.remove(&server, UNREACHABLE);
-                match timeout(HANDSHAKE_TIMEOUT, async {
-                    if may_count { info::count_replicas(connection).await } else { Ok(0) }
-                })
-                .await
-                {
-                    Ok(Ok(count)) => self.0.locked().replicas = count,
-                    Ok(Err(error)) => may_count = !error.permanent,
-                    Err(_) => {}
-                }
             } else if was_blind {
                 // Once is not enough, because this process may have been paused.
                 let cause = self.0.locked().describe_answers(name);

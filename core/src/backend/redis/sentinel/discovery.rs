@@ -194,7 +194,7 @@ impl Watch {
         let has_answered = answer.is_ok();
         roster.record(&session.connector, answer);
         let decision = roster.decide();
-        if has_answered && decision.is_some() {
+        if has_answered && decision.is_some() && !roster.has_lost_majority() {
             roster.confirmed_at = Some(Instant::now());
         }
         if roster.connectors().any(|connector| Arc::ptr_eq(connector, &session.connector)) {

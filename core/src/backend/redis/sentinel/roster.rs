@@ -49,6 +49,8 @@ struct Member {
     /// Whether its silence counts against the others. It does not if the sentinel is retired, or was learned and has never answered:
     /// an announced address may be unreachable from here.
     awaited: bool,
+    /// Whether it should be reachable from here: it is in the URL, or has answered before.
+    is_expected: bool,
     last_reply: Instant,
     /// `None` until it answers or times out.
     answer: Option<Result<Option<Primary>, BackendError>>,
@@ -61,7 +63,17 @@ impl Member {
     fn new(connector: Arc<Connector>, announced_id: Option<String>) -> Member {
         let (in_url, last_reply, peers) = (announced_id.is_none(), Instant::now(), Vec::new());
         let id = announced_id;
-        Member { connector, in_url, id, awaited: in_url, last_reply, answer: None, grace_ends: None, peers }
+        Member {
+            connector,
+            in_url,
+            id,
+            awaited: in_url,
+            is_expected: in_url,
+            last_reply,
+            answer: None,
+            grace_ends: None,
+            peers,
+        }
     }
 
     fn location(&self) -> &Location {
@@ -129,6 +141,15 @@ impl Roster {
         self.confirmed_at.is_none_or(|at| at.elapsed() > BLIND_AFTER)
     }
 
+    /// Whether the sentinels that have become unreachable are a majority, which could fail over without the others.
+    pub(super) fn has_lost_majority(&self) -> bool {
+        let count = |filter: fn(&&Member) -> bool| self.members.iter().filter(filter).count();
+        let total = if self.deployment.is_empty() { self.members.len() } else { self.deployment.len() };
+        let lost = count(|member| member.is_expected && matches!(member.answer, Some(Err(_))));
+        // The URL may list sentinels that have been decommissioned.
+        2 * lost.min(total.saturating_sub(count(|member| matches!(member.answer, Some(Ok(_)))))) > total
+    }
+
     /// Whether a sentinel has neither answered nor timed out yet.
     pub(super) fn awaits_answer(&self) -> bool {
         self.members.iter().any(|member| member.answer.is_none())
@@ -164,7 +185,7 @@ impl Roster {
             if !member.in_url && id != member.id {
                 return Err(BackendError::refused("it is not the sentinel that the others announce at this address"));
             }
-            (member.id, member.awaited, member.last_reply) = (id, true, Instant::now());
+            (member.id, member.awaited, member.is_expected, member.last_reply) = (id, true, true, Instant::now());
             member.grace_ends = named_for.map(|age| Instant::now() + GRACE_PERIOD.saturating_sub(age));
             if let Some(peers) = peers {
                 member.peers = peers;
