@@ -50,7 +50,7 @@ pub(crate) struct ServerFlags {
     /// How long Redis keeps a fencing token beyond the TTL [default: 1h] [env: QUORLOCK_KEEP_FENCE]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     keep_fence: Option<String>,
-    /// Whether to verify the server's certificate [default: true] [env: QUORLOCK_TLS_VERIFY]
+    /// Whether to verify the server's certificate; true also requires TLS on a database [env: QUORLOCK_TLS_VERIFY]
     #[arg(long, value_name = "true|false")]
     tls_verify: Option<String>,
     /// CA certificates to trust instead of the system's [env: QUORLOCK_CA_FILE]
@@ -108,7 +108,7 @@ impl Settings {
             drift: parsed!("--drift", "QUORLOCK_DRIFT", drift, |text| text
                 .parse()
                 .map_err(|_| "must be a number, such as 0.01")),
-            keep_fence: parsed!("--keep-fence", "QUORLOCK_KEEP_FENCE", keep_fence, time::ttl),
+            keep_fence: parsed!("--keep-fence", "QUORLOCK_KEEP_FENCE", keep_fence, time::time),
             tls_verify: parsed!("--tls-verify", "QUORLOCK_TLS_VERIFY", tls_verify, parse_boolean),
             prefix: prefix.map(check_prefix).transpose()?,
             exact_keys: Some(flags.iter().any(|flags| flags.exact_keys) || boolean("QUORLOCK_EXACT_KEYS")?),

@@ -184,6 +184,6 @@ impl Database {
 /// The refusal for a server without TLS.
 pub(crate) fn no_tls_on_server() -> BackendError {
     BackendError::refused(
-        "the server does not offer TLS, which the connection settings require (sslmode, channel_binding or ca_file)",
+        "the server does not offer TLS, which the connection settings require (sslmode, channel_binding, ca_file or tls_verify)",
     )
 }
