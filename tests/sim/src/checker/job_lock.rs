@@ -68,7 +68,12 @@ fn starts_with_its_locks(trace: &Trace) -> Verdict {
     let (mut broken_tokens, mut broken_fences, mut last_acquire) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (at, event) in trace.events().filter(|_| trace.plan.voters() == 1) {
         match *event {
-            Event::ScriptRun(ref run) if run.script == "next_fence" => {
+            // On a database, a break takes effect only with its second step.
+            Event::ScriptRun(ref run) if run.script == "force_release" && trace.plan.database.is_some() => {
+                let evicted = run.before.holders.iter().filter(|(token, _)| run.after.until(*token).is_none());
+                broken_tokens.extend(evicted.map(|(token, _)| (*token, at)));
+            }
+            Event::ScriptRun(ref run) if run.script == "next_fence" && trace.plan.database.is_none() => {
                 for (token, _) in &run.before.holders {
                     broken_tokens.insert(*token, at);
                     broken_fences.insert(run.before.fence, at);

@@ -88,7 +88,7 @@ fn write_pauses(trace: &Trace) -> Verdict {
         match *event {
             Event::Reported(Report::Released { began }) if trace.sole_fault(Kind::PauseWrites, at).is_some() => {
                 ensure!(
-                    at - began < 1100 * MS + trace.plan.tolerance(),
+                    at - began < trace.longest_timeout() + 100 * MS + trace.plan.tolerance(),
                     at,
                     "release timeout: a release has run since {began}"
                 );

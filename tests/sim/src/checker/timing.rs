@@ -12,8 +12,6 @@ pub const RULES: Rules = &[waits];
 
 /// How many requests or connections of one attempt may time out in a row.
 const MAX_TIMEOUTS: Us = 4;
-/// The timeout of a call grows up to this while a database is slow.
-const LONGEST_DATABASE_TIMEOUT: Us = 5 * SECOND;
 /// A split vote is retried for 1.5 s, with pauses of up to 200 ms.
 const SPLIT_VOTE: Us = 1700 * MS;
 /// How long a shared job of `quorlock run` waits for another that has stalled in the queue.
@@ -31,6 +29,11 @@ impl Trace<'_> {
         pauses.map(move |(began, pause)| to.min(began + pause.lasts) - from.max(*began)).filter(|time| *time >= 0)
     }
 
+    /// The timeout of a call grows while a database is slow.
+    pub(super) fn longest_timeout(&self) -> Us {
+        if self.plan.database.is_some() { 5 * SECOND } else { SECOND }
+    }
+
     /// Returns how long the remaining requests of a call may take, if it runs from `from` to `to`.
     pub(super) fn time_to_finish(&self, process: usize, from: Us, to: Us) -> Us {
         if self.is_undisturbed(from, to) {
@@ -41,8 +44,8 @@ impl Trace<'_> {
         let delays = self.faults.iter().filter(|(began, it)| {
             it.kind == Kind::Delay && it.process == process && *began <= to && from <= began + 2 * it.lasts
         });
-        let timeout = if self.plan.database.is_some() { LONGEST_DATABASE_TIMEOUT } else { SECOND };
-        MAX_TIMEOUTS * delays.map(|(_, delay)| 2 * delay.lasts).fold(timeout, Us::max) + self.plan.tolerance()
+        MAX_TIMEOUTS * delays.map(|(_, delay)| 2 * delay.lasts).fold(self.longest_timeout(), Us::max)
+            + self.plan.tolerance()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Rules for waiting, before a fault and after the recovery from it. Cancellations and timeouts are no excuse.
 
-use super::{Rules, Trace, Verdict, can_coexist, ensure};
+use super::{CallRecord, Rules, Trace, Verdict, can_coexist, ensure};
 use crate::clock::{MS, SECOND, Us};
 use crate::faults::Kind;
 use crate::history::{Call, End, Event, Guarantee, Mode};
@@ -89,6 +89,11 @@ fn frozen_waiters(trace: &Trace) -> Verdict {
     Ok(())
 }
 
+/// A database reserves nothing for a notified waiter. If that knows of fewer permits, others may fill them before it arrives.
+fn may_be_displaced(trace: &Trace, record: &CallRecord) -> bool {
+    trace.plan.database.is_some() && trace.unknown_permits(record).is_some_and(|unknown| unknown != Mode::Permits(0))
+}
+
 /// Waiters are served in FIFO order. On a quorum the clients' clocks define the order.
 fn fifo_order(trace: &Trace) -> Verdict {
     let (plan, tolerance) = (trace.plan, trace.plan.tolerance());
@@ -99,7 +104,7 @@ fn fifo_order(trace: &Trace) -> Verdict {
     {
         for (other, before) in trace.calls.range(..call) {
             // A waiter that knows of fewer permits may be overtaken.
-            if trace.permits_known_to(before) < trace.permits_known_to(record) {
+            if trace.permits_known_to(before) < trace.permits_known_to(record) || may_be_displaced(trace, before) {
                 continue;
             }
             let same_lock = plan.has_exact_keys(before.process) == plan.has_exact_keys(record.process);
@@ -164,8 +169,7 @@ fn handoff_cost(trace: &Trace) -> Verdict {
         .filter(|record| record.tokens.len() == 1 && plan.workload != Workload::RunOnce && !plan.mixed_exact_keys)
     {
         let Some((ended, End::Released)) = record.ended else { continue };
-        // A database reserves nothing for a notified waiter. One that knows of fewer permits may be overtaken, and must try again.
-        if plan.database.is_some() && trace.unknown_permits(record).is_some_and(|unknown| unknown != Mode::Permits(0)) {
+        if may_be_displaced(trace, record) {
             continue;
         }
         if ended - record.requested_at < 100 * MS && trace.is_undisturbed(record.requested_at, ended + plan.tolerance())
