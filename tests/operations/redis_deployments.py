@@ -76,7 +76,7 @@ class Redis(Deployment):
         """Includes the failed logins and denied commands."""
         members = range(len(self.ports))
         logs = [f"/proc/{self.info(member, 'process_id')}/cwd/log" for member in range(self.MEMBERS)]
-        denied = (dict(zip(entry[::2], entry[1::2], strict=True)) for member in members for entry in self.command(member, "ACL", "LOG"))
+        denied = (entry for member in members for entry in self.command(member, "ACL", "LOG"))
         return matching_lines(logs, r"\d # ") + [f"{it['reason']} {it['object']}: {it['count']} times" for it in denied]
 
     def writable(self):
