@@ -99,6 +99,15 @@ def test_a_skip_for_a_success_with_another_schedule_warns(run):
     assert "another schedule" in warning and "zone=UTC (from tz) recorded=0 3 * * * in UTC" in warning
 
 
+def test_the_first_run_with_another_schedule_warns_but_a_run_by_hand_does_not(run):
+    def warning(zone, *flags):
+        return run("true", "--schedule=0 3 * * *", f"--tz={zone}", *flags).exits().err
+
+    assert warning("UTC", FIRST) == warning("Asia/Tokyo", SECOND, "--again") == ""
+    assert "schedule has changed since its last run" in warning("Asia/Tokyo", THIRD)
+    assert warning("Asia/Tokyo", "--tick=2026-05-04T03:00:00Z") == ""
+
+
 def test_again_repeats_a_tick_with_its_last_tick_and_keeps_the_schedule(run, cli):
     run("true", "--schedule=0 3 * * *", "--tz=UTC", FIRST).exits()
     first = run(PRINT_TICKS, "--schedule=0 3 * * *", "--tz=UTC", THIRD).exits().out

@@ -10,7 +10,8 @@ use std::time::{Duration, SystemTime};
 pub struct JobProgress {
     /// The first tick in the future.
     pub next_tick: SystemTime,
-    /// The first tick after the last success that is not running. It is in the past if a tick was missed.
+    /// The first tick after the last success that is not running. It is in the past if a tick was missed. A tick at the
+    /// moment when the clocks go forward is due later, by the time that they skip.
     pub due_tick: SystemTime,
     /// How many ticks from `due_tick` on are older than the grace period, up to [`JobProgress::MAX_MISSED`].
     pub missed: usize,
@@ -28,7 +29,8 @@ impl JobProgress {
         let running = record.last_attempt.as_ref().filter(|run| run.outcome == RunOutcome::Running);
         let running = running.map(|run| to_ms(run.tick));
         let pending = schedule.ticks_after(record.pending_after);
-        let mut pending = pending.filter(|tick| Some(*tick) != running && schedule.is_required(*tick)).peekable();
+        let pending = pending.filter(|tick| Some(*tick) != running && schedule.is_required(*tick));
+        let mut pending = pending.map(|tick| schedule.latest_firing(tick)).peekable();
         let cutoff = now.saturating_sub(grace.unwrap_or(Self::DEFAULT_GRACE).as_millis() as u64);
         Some(JobProgress {
             next_tick: to_time(schedule.next(now)?),
@@ -78,10 +80,23 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_need_not_run_for_a_time_that_the_clocks_skip() {
-        let at = |schedule, last| progress(schedule, Some(last), (last, "succeeded"), "03-29T01:45");
-        assert_eq!(at("Europe/Berlin 0 */2 * * *", "03-28T23:00"), Some((ms("03-29T02:00"), 0)));
-        assert_eq!(at("Europe/Berlin 0 2 * * *", "03-28T01:00"), Some((ms("03-29T01:00"), 1)));
+    fn no_tick_is_missed_on_which_schedulers_differ_when_the_clocks_change() {
+        let at = |schedule, last, now| progress(schedule, Some(last), (last, "succeeded"), now);
+        assert_eq!(at("Europe/Berlin 0 */2 * * *", "03-28T23:00", "03-29T01:45"), Some((ms("03-29T02:00"), 0)));
+        assert_eq!(at("Europe/Berlin 30 2 * * *", "03-28T01:30", "03-29T01:45"), Some((ms("03-29T02:00"), 0)));
+        assert_eq!(at("Europe/Berlin 30 2 * * *", "03-28T01:30", "03-29T02:06"), Some((ms("03-29T02:00"), 1)));
+        assert_eq!(at("Europe/Berlin */15 * * * *", "10-25T00:45", "10-25T01:55"), Some((ms("10-25T02:00"), 0)));
+    }
+
+    #[test]
+    fn a_new_schedule_has_missed_nothing_from_before_its_first_run() {
+        let (success, attempt) = (ms("05-01T03:00"), ms("05-01T09:00"));
+        let text = format!(
+            "1 1\nsuccess {success} 1 1 1 - succeeded - - client host\nattempt {attempt} 1 1 1 - running - - client host\n\
+             success-schedule UTC 0 3 * * *\nattempt-schedule UTC 0 * * * *\n"
+        );
+        let record = encoding::parse(&text).unwrap().to_record(ms("05-01T09:10"));
+        assert_eq!(JobProgress::of(&record, None).unwrap().missed, 0);
     }
 
     #[test]

@@ -96,7 +96,10 @@ impl Schedule {
             return Schedule::every(period.ok_or_else(|| invalid(reason))?);
         }
         let parse = |rule| expression::parse(&expression, rule).map_err(|reason| invalid(&reason));
-        let (regular, as_fixed_times) = (parse(FixedTimeRule::NoWildcard)?, parse(FixedTimeRule::All)?);
+        let regular = parse(FixedTimeRule::NoWildcard)?;
+        // No scheduler fires for the skipped time of an hourly job, and a late call would take that tick for its own.
+        let is_hourly = regular.pattern.hours.values().len() == 24;
+        let as_fixed_times = if is_hourly { regular.clone() } else { parse(FixedTimeRule::All)? };
         let needs_warning = expression::looks_like_nth_weekday(&regular).into();
         Ok(Schedule::Cron(Box::new(CronSchedule { expression, zone: zone()?, regular, as_fixed_times, needs_warning })))
     }
@@ -152,10 +155,16 @@ impl Schedule {
     pub(super) fn is_far_from_tick(&self, time: u64) -> bool {
         let is_late = |time: u64| {
             let usual_delay = |tick| (self.time_to_next(tick) / 2).clamp(USUAL_DELAY_MS.0, USUAL_DELAY_MS.1);
-            self.tick_at(time).is_some_and(|tick| time.saturating_sub(tick) > usual_delay(tick))
+            self.tick_at(time).is_some_and(|tick| time.saturating_sub(self.latest_firing(tick)) > usual_delay(tick))
         };
         // Some schedulers fire in both passes of a repeated hour, and the second call is an ordinary duplicate.
         is_late(time) && self.first_pass(time).is_none_or(is_late)
+    }
+
+    /// Returns when the last scheduler fires for a tick. Some move a time that the clocks skip forward by the length of the gap.
+    pub(super) fn latest_firing(&self, tick: u64) -> u64 {
+        let offset = |time| self.local(time).map_or(0, |local| local.offset().seconds());
+        tick + 1000 * u64::try_from(offset(tick) - offset(tick.saturating_sub(1000))).unwrap_or(0)
     }
 
     /// Returns when the local time first was what it is at `time`.
@@ -165,10 +174,11 @@ impl Schedule {
         Some(u64::try_from(first.as_millisecond()).ok()? + time % 1000)
     }
 
-    /// Whether every scheduler should fire for this tick. They disagree on the time of an interval that the clocks skip.
+    /// Whether every scheduler should fire for this tick. They disagree on the times of an interval that the clocks skip or repeat.
     pub(super) fn is_required(&self, tick: u64) -> bool {
         let Schedule::Cron(cron) = self else { return true };
-        self.local(tick).and_then(|local| epoch_ms(cron.regular.find_previous_occurrence(&local, true))) == Some(tick)
+        let regular = self.local(tick).and_then(|local| epoch_ms(cron.regular.find_previous_occurrence(&local, true)));
+        regular == Some(tick) && self.first_pass(tick) == Some(tick)
     }
 
     pub(super) fn has_same_ticks(&self, other: &Schedule, from: u64) -> bool {
@@ -314,13 +324,13 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_ticks_in_both_repeated_hours_and_once_for_a_skipped_one() {
+    fn an_interval_ticks_in_both_repeated_hours_and_for_a_skipped_one_unless_it_is_hourly() {
         for schedule in ["30 * * * *", "30 0-23/1 * * *", "0 30 0-23 * * *"].map(berlin) {
             assert_eq!(tick(&schedule, "2026-10-25T02:30:00+02:00"), "2026-10-25T00:30:00Z");
             assert_eq!(tick(&schedule, "2026-10-25T02:10:00+01:00"), "2026-10-25T00:30:00Z");
             assert_eq!(tick(&schedule, "2026-10-25T02:30:00+01:00"), "2026-10-25T01:30:00Z");
             assert_eq!(tick(&schedule, "2026-10-25T03:10:00+01:00"), "2026-10-25T01:30:00Z");
-            assert_eq!(tick(&schedule, "2026-03-29T03:10:00+02:00"), "2026-03-29T01:00:00Z");
+            assert_eq!(tick(&schedule, "2026-03-29T03:10:00+02:00"), "2026-03-29T00:30:00Z");
         }
         for schedule in ["0 */2 * * *", "0 0-22/2 * * *", "0 22-6/2 * * *"].map(berlin) {
             assert_eq!(tick(&schedule, "2026-03-29T03:00:00+02:00"), "2026-03-29T01:00:00Z");
@@ -342,6 +352,12 @@ mod tests {
     fn the_second_pass_of_a_fixed_time_is_not_far_from_its_tick() {
         let far = |time| berlin("30 2 * * *").is_far_from_tick(ms(&format!("2026-10-25T{time}:01+01:00")));
         assert_eq!(["02:10", "02:30", "02:40", "03:30"].map(far), [true, false, true, true]);
+    }
+
+    #[test]
+    fn a_skipped_time_that_a_scheduler_has_moved_is_not_far_from_its_tick() {
+        let far = |time| berlin("30 2 * * *").is_far_from_tick(ms(&format!("2026-03-29T{time}:01+02:00")));
+        assert_eq!(["03:00", "03:30", "04:04", "04:05"].map(far), [false, false, false, true]);
     }
 
     #[test]

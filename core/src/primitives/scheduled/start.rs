@@ -204,6 +204,7 @@ impl Start<'_> {
         let (tick, fence, mut state, now) = (self.tick, lease.fence(), snapshot.state, self.client.clock.now());
         let started = snapshot.now + now.since(read_at).as_millis() as u64;
         let (attempt, last_tick) = (state.next_attempt(tick), self.last_tick(&state));
+        self.scheduler_firing().inspect(|firing| firing.check_start(self.lock.name(), &state));
         // A run by hand may have another environment, so it keeps the stored schedule.
         let kept = state.attempt.as_ref().filter(|_| self.policy.repeats).and_then(|run| run.schedule.clone());
         let schedule = kept.or_else(|| Some(self.firing.as_ref()?.schedule.to_stored()));
@@ -231,6 +232,11 @@ impl Start<'_> {
     /// for it, because `None` tells the run to process all history.
     fn last_tick(&self, state: &State) -> Option<u64> {
         state.success_before(self.tick).unwrap_or_else(|| self.firing.as_ref()?.schedule.latest(self.tick - 1))
+    }
+
+    /// A run by hand may come at any time, and from another environment.
+    fn scheduler_firing(&self) -> Option<&Firing> {
+        self.firing.as_ref().filter(|_| !self.policy.repeats)
     }
 
     async fn read(&self, read_from: ReadFrom) -> Result<Snapshot> {
@@ -329,7 +335,7 @@ impl Start<'_> {
                 "the job's last success is in the future, so all ticks until then are skipped: check the clocks, and call forget"
             );
         }
-        if let Some(firing) = &self.firing {
+        if let Some(firing) = self.scheduler_firing() {
             firing.check_skip(name, self.tick, reason, &snapshot.state, &self.client.counters.suspicious_skips);
         }
         events::info!(name, reason = reason.name(), cause = %skip, "skipping a tick of a scheduled job");

@@ -117,12 +117,19 @@ impl State {
         };
         let first_attempted = self.open.keys().next().or(self.attempt.as_ref().map(|run| &run.tick));
         let before_first_attempt = first_attempted.map_or(0, |tick| tick.saturating_sub(1));
+        let schedule = self.attempt.as_ref().and_then(|run| run.schedule.clone());
+        // A new schedule has missed no tick from before its first run.
+        let after_success = |run: &Run| match &run.schedule {
+            Some(_) if run.schedule != schedule => run.tick.max(before_first_attempt),
+            _ => run.tick,
+        };
+        let pending_after = self.success.as_ref().map_or(before_first_attempt, after_success);
         JobRecord {
             last_success: self.success.as_ref().map(convert),
             last_attempt: self.attempt.as_ref().map(convert),
             read_at: to_time(now),
-            schedule: self.attempt.as_ref().and_then(|run| run.schedule.clone()),
-            pending_after: self.success.as_ref().map_or(before_first_attempt, |run| run.tick),
+            schedule,
+            pending_after,
         }
     }
 }

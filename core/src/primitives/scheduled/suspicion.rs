@@ -1,4 +1,4 @@
-//! Tells a skip that may be a mistake from the ordinary duplicate of another machine's call, and reports it.
+//! Reports the calls that may be a mistake. The ordinary duplicate of another machine's call is none.
 
 use super::record::StoredSchedule;
 use super::run::SkipReason;
@@ -43,6 +43,20 @@ impl Firing {
                 schedule = schedule.expression(),
                 zone = schedule.describe_zone(),
                 "skipped a call that is far from its tick: check the schedule and the time zone, or use `again` for a run by hand"
+            );
+        }
+    }
+
+    /// Logs a warning if a run starts after one with another schedule. Machines in different zones would each run their own ticks.
+    pub(super) fn check_start(&self, name: &str, state: &State) {
+        let last = state.attempt.as_ref().and_then(|run| run.schedule.as_ref());
+        if let Some(other) = last.filter(|other| self.differs_from(other)) {
+            events::warn!(
+                name,
+                schedule = self.schedule.expression(),
+                zone = self.schedule.describe_zone(),
+                recorded = %other,
+                "the job's schedule has changed since its last run: if that is not intended, set the same schedule and time zone on all machines"
             );
         }
     }
