@@ -6,7 +6,7 @@ const { invalid } = require('./error.js')
  * @typedef {object} Adapter
  * @property {string} dialect
  * @property {any} handle What the caller's function receives.
- * @property {string} placeholders The marker of a statement's first parameter.
+ * @property {string | undefined} placeholders The marker of a statement's first parameter. Without it, statements are complete SQL.
  * @property {(sql: string, values?: string[]) => Promise<any>} query Resolves to the driver's result.
  * @property {(sql: string) => Promise<number>} count Resolves to the number of affected rows.
  * @property {() => Promise<boolean>} begin Resolves to false, with no effect, if a transaction is already open.
@@ -15,7 +15,7 @@ const { invalid } = require('./error.js')
  * @property {() => Promise<boolean>} [hasStarted] Asks a database that does not report it whether a transaction is open.
  * @property {(broken: boolean) => void} [release] Returns a connection to its pool.
  *
- * @typedef {{ dialect: string, placeholders: string, connect: () => Promise<Adapter> }} Pool
+ * @typedef {{ dialect: string, placeholders: string | undefined, connect: () => Promise<Adapter> }} Pool
  */
 
 const ACTIVE_SQL_TRANSACTION = '25001'
@@ -32,11 +32,15 @@ const can = (value, ...methods) => methods.every((method) => typeof value?.[meth
 /** @type {(db: any, reason: string) => Error} */
 const invalidDb = (db, reason) => invalid('db', db?.constructor?.name ?? typeof db, reason)
 
+// With parameters, pg's option `binary` applies to the result, and corrupts a BIGINT.
+/** @type {(settings: any) => string | undefined} */
+const pgPlaceholders = (settings) => (settings?.binary ? undefined : '$1')
+
 /** @type {(client: any) => Adapter} */
 const postgresql = (client) => ({
   dialect: 'postgresql',
   handle: client,
-  placeholders: '$1',
+  placeholders: pgPlaceholders(client),
   query: (sql, values) => (values?.length ? client.query(sql, values) : client.query(sql)),
   isIdle: () => client.getTransactionStatus?.() === 'I',
   count: async (sql) => (await client.query(sql)).rowCount,
@@ -57,7 +61,7 @@ const postgresql = (client) => ({
 /** @type {(pool: any) => Pool} */
 const postgresqlPool = (pool) => ({
   dialect: 'postgresql',
-  placeholders: '$1',
+  placeholders: pgPlaceholders(pool.options),
   async connect() {
     const client = await pool.connect()
     // Without a listener, a connection that the server closes would crash the process. The next query reports it instead.

@@ -44,6 +44,12 @@ test('pg: idleTimeout ends a frozen transaction, and the pool recovers', async (
   assert.equal(await fencedTransaction(pool, lease, balance), 1)
 })
 
+test('pg: claims work in binary mode', async (t) => {
+  const { lease } = await setUp(t, await pgPool(t))
+  const pool = await closing(() => new pg.Pool({ ...pgOptions(), binary: true }))(t)
+  assert.equal(await fencedTransaction(pool, lease, balance), 0)
+})
+
 test('pg: a caught error does not pass for a commit', async (t) => {
   const pool = await pgPool(t)
   const { lease } = await setUp(t, pool)

@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from inspect import isawaitable, iscoroutine
-from typing import Any, Literal, NamedTuple, NoReturn, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar, cast
 
 from . import _quorlock
 from ._dbapi import LEGACY, _is_autocommitting, _only, _plain_row
@@ -25,11 +25,13 @@ class Result(NamedTuple):
 
 
 class CommitObserver(Protocol):
-    """What an ORM reports if it commits at another time than the block's end."""
+    """What an ORM reports if it commits or rolls back at another time than the block's end."""
 
     async def before_commit(self) -> None: ...
 
     def committed(self) -> None: ...
+
+    async def before_rollback(self, error: BaseException | None) -> None: ...
 
 
 class Executor(ABC):
@@ -107,9 +109,17 @@ class Adapter(Executor):
         """Report an ORM's own commit until `stack` ends."""
         return None
 
-    def early_outcome(self) -> Literal["rolled back", "unknown"] | None:
-        """Return None if the ORM still intends to commit when the block ends, and otherwise what it has done instead."""
-        return None
+    def has_ended(self) -> bool:
+        """Whether the ORM has already left the block's transaction."""
+        return False
+
+    def must_roll_back(self) -> bool:
+        """Whether the ORM will roll back although the block has not raised."""
+        return False
+
+    def has_commit_hooks(self) -> bool:
+        """Whether an error may come from code that runs after a commit, before we learn of it."""
+        return False
 
     def flush(self) -> None:
         """Send the writes that an ORM has put off."""
@@ -225,14 +235,20 @@ class AsyncPsycopg(DbApi):
         if await self.in_transaction():
             refuse(self.db, IN_TRANSACTION)
         if self.db.autocommit:
-            await self.db.set_autocommit(False)
+            # This comes first, because the change may be cancelled after it has taken effect.
             stack.push_async_callback(self._restore_autocommit)
+            await self.db.set_autocommit(False)
         await stack.enter_async_context(self.db.transaction())
         return True
 
     async def _restore_autocommit(self) -> None:
-        with suppress(Exception):  # A connection that has broken fails at its next use.
-            await self.db.set_autocommit(True)
+        try:
+            with suppress(Exception):
+                await self.db.set_autocommit(True)
+        finally:
+            # The rollback has failed or was cancelled. A pool would hand the connection out again, and roll back its next writes.
+            if not self.db.autocommit:
+                await self.db.close()
 
 
 class Asyncpg(Adapter):

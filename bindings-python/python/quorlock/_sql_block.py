@@ -25,24 +25,22 @@ class SqlBlock:
         try:
             await self._stack.__aexit__(None if error is None else type(error), error, None if error is None else error.__traceback__)
         except BaseException as failure:
-            if is_still_open and self._is_committing and self.outcome == "unknown":
+            if is_still_open and self._is_committing and self.outcome == "unknown" and not self._adapter.has_commit_hooks():
                 self.outcome = self._savepoint.outcome_of_failed_commit(self._code(failure))
             raise
         if is_still_open and self._is_committing and self._adapter.commits:
             self.committed()
 
     async def _check(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> None:
-        if self._is_checked:
+        if self._is_checked or self._adapter.has_ended():
             return
-        if (outcome := self._adapter.early_outcome()) is not None:
-            self.outcome = outcome
-        elif error is not None:
+        if error is not None or self._adapter.must_roll_back():
             await self._before_rollback(error)
         else:
             try:
                 self._adapter.flush()
             except BaseException as failure:
-                await self._before_rollback(failure)
+                await self.before_rollback(failure)
                 raise
             await self.before_commit()
 
@@ -63,7 +61,11 @@ class SqlBlock:
     def committed(self) -> None:
         self.outcome = "committed"
 
-    async def _before_rollback(self, error: BaseException) -> None:
+    async def before_rollback(self, error: BaseException | None) -> None:
+        if not self._is_checked:
+            await self._before_rollback(error)
+
+    async def _before_rollback(self, error: BaseException | None) -> None:
         """Find out whether the rollback will undo the whole block. A connection that is broken has not committed either."""
         self._is_checked = True
         try:
@@ -79,7 +81,7 @@ class SqlBlock:
         error = self._savepoint.failed(self._code(failure), str(failure))
         return error if isinstance(error, InvalidArgumentError) else None
 
-    def _code(self, error: BaseException) -> str:
+    def _code(self, error: BaseException | None) -> str:
         return error_code(error, self._adapter.dialect)
 
 

@@ -1,9 +1,10 @@
 """The adapters for Django, peewee and SQLAlchemy. Each imports its ORM only when the program uses it."""
 
+import sys
 from collections import defaultdict
 from collections.abc import Coroutine, Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import Any, Literal, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from ._dbapi import _is_autocommitting
 from ._django_routing import route_reads
@@ -12,6 +13,10 @@ from ._sql_adapters import IN_TRANSACTION, Adapter, CommitObserver, DbApi, Resul
 _T = TypeVar("_T")
 
 _RELOAD_BATCH = 500
+_UNFLUSHED = (
+    "has unflushed changes to objects that were loaded before the claim: claim first, then change them; "
+    "if an earlier claim of this transaction covers them, flush first"
+)
 
 
 class Django(DbApi):
@@ -19,6 +24,16 @@ class Django(DbApi):
 
     def __init__(self, db: Any) -> None:
         super().__init__(db, db.vendor, "%s")
+
+    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
+        if not (self.db.needs_rollback and statement.startswith("ROLLBACK")):
+            return await super().run(statement, parameters)
+        # Django refuses every statement in a transaction that it has marked for rollback.
+        self.db.needs_rollback = False
+        try:
+            return await super().run(statement)
+        finally:
+            self.db.needs_rollback = True
 
     async def in_transaction(self) -> bool:
         return bool(self.db.in_atomic_block or not self.db.get_autocommit())
@@ -46,8 +61,8 @@ class Django(DbApi):
         if self.commits:
             self.db.on_commit(observer.committed)
 
-    def early_outcome(self) -> Literal["rolled back"] | None:
-        return "rolled back" if self.db.needs_rollback else None
+    def must_roll_back(self) -> bool:
+        return bool(self.db.needs_rollback)
 
 
 class Peewee(DbApi):
@@ -79,13 +94,12 @@ class SqlAlchemy(Adapter):
     def __init__(self, db: Any) -> None:
         self._is_session = hasattr(db, "get_bind")
         self._bind = db.get_bind() if self._is_session else db
-        self._committing: Any = None
-        self._has_rolled_back = False
+        self._ending: Any = None
         super().__init__(db, self._bind.dialect.name.replace("mariadb", "mysql"))
 
     def _connection(self) -> Any:
-        # A session does not hand out its connection during a commit.
-        return self._committing or (self.db.connection() if self._is_session else self.db)
+        # A session does not hand out its connection during a commit or a rollback.
+        return self._ending or (self.db.connection() if self._is_session else self.db)
 
     async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
         from sqlalchemy import text
@@ -108,11 +122,19 @@ class SqlAlchemy(Adapter):
         elif self.db.get_transaction().origin.name == "AUTOBEGIN" and not self.db.in_nested_transaction():
             transaction = self.db.get_transaction()
         else:
+            await self._begin_in_sqlite()
             # The code that has called `begin` will commit.
             transaction, self.commits = self.db.begin_nested(), False
         self._root = stack.enter_context(transaction)
         # An event listener may have read already.
         return not (is_open or await self.mysql_has_started())
+
+    async def _begin_in_sqlite(self) -> None:
+        """sqlite3 begins only before a write. Until then, a savepoint would be the whole transaction, and its release would commit."""
+        if self.dialect == "sqlite":
+            driver = self._connection().connection.driver_connection
+            if not (driver.in_transaction or _is_autocommitting(driver)):
+                await self.run("BEGIN")
 
     def observe_commit(self, observer: CommitObserver, stack: AsyncExitStack) -> None:
         """SQLAlchemy allows commit() or rollback() as the block's last statement, and refuses any statement after it."""
@@ -122,7 +144,7 @@ class SqlAlchemy(Adapter):
 
         def on_commit(connection: Any) -> None:
             nonlocal is_sent
-            self._committing = connection
+            self._ending = connection
             try:
                 complete(observer.before_commit())
             except BaseException:
@@ -131,15 +153,19 @@ class SqlAlchemy(Adapter):
                     connection.connection.rollback()
                 raise
             finally:
-                self._committing = None
+                self._ending = None
             is_sent = True
 
         def after_commit(_: object) -> None:
             if is_sent:  # The event also follows a savepoint.
                 observer.committed()
 
-        def on_rollback(_: object) -> None:
-            self._has_rolled_back = True
+        def on_rollback(connection: Any) -> None:
+            self._ending = connection
+            try:
+                complete(observer.before_rollback(sys.exception()))
+            finally:
+                self._ending = None
 
         listeners = [(self._connection(), "commit", on_commit), (self._connection(), "rollback", on_rollback)]
         if self._is_session:
@@ -148,10 +174,11 @@ class SqlAlchemy(Adapter):
             event.listen(*listener)
             stack.callback(event.remove, *listener)
 
-    def early_outcome(self) -> Literal["rolled back", "unknown"] | None:
-        if self.db.in_transaction():
-            return None
-        return "rolled back" if self._has_rolled_back else "unknown"
+    def has_ended(self) -> bool:
+        return not self.db.in_transaction()
+
+    def has_commit_hooks(self) -> bool:
+        return self._is_session and bool(self.db.dispatch.after_commit)
 
     def flush(self) -> None:
         # SQLAlchemy releases the block's open savepoints at the commit, but releasing ours would end them first.
@@ -162,7 +189,7 @@ class SqlAlchemy(Adapter):
 
     def before_claim(self) -> None:
         if self._is_session and (self.db.deleted or any(map(self.db.is_modified, self.db.dirty))):
-            refuse(self.db, "has unflushed changes to objects that were loaded before the claim: claim first, then change them")
+            refuse(self.db, _UNFLUSHED)
 
     def after_claim(self) -> None:
         if self._is_session:
@@ -177,8 +204,9 @@ class AsyncSqlAlchemy(SqlAlchemy):
     def __init__(self, db: Any) -> None:
         super().__init__(db.sync_session if hasattr(db, "sync_session") else db.sync_connection)
         self._async_db = db
-        # The primary keys of the loaded objects, by their mapper and loaded relationships.
-        self._loaded: defaultdict[tuple[Any, tuple[Any, ...]], list[Any]] = defaultdict(list)
+        # The primary keys of the loaded objects, by their mapper and the options of their query.
+        self._keys: defaultdict[tuple[Any, tuple[Any, ...]], list[Any]] = defaultdict(list)
+        self._attributes: list[tuple[Any, list[str]]] = []
 
     async def call(self, work: Coroutine[Any, Any, _T]) -> _T:
         return cast(_T, await self._async_db.run_sync(lambda _: complete(work)))
@@ -190,18 +218,27 @@ class AsyncSqlAlchemy(SqlAlchemy):
         # This comes first, because the rollback before a second attempt expires everything.
         for state in map(inspect, self.db.identity_map.values() if self._is_session else ()):
             if not state.expired:
-                related = (each for each in state.mapper.relationships if each.key in state.dict and each.lazy not in ("dynamic", "write_only"))
-                self._loaded[state.mapper, tuple(related)].append(state.identity)
+                options = tuple(state.load_options) if len(state.load_path) == 1 else ()
+                self._keys[state.mapper, options].append(state.identity)
+                self._attributes.append((state.object, [name for name in state.mapper.attrs.keys() if name in state.dict]))
 
     def after_claim(self) -> None:
         """Read the expired objects again, because an attribute cannot await that: it would raise MissingGreenlet."""
-        from sqlalchemy import orm, select, tuple_
+        from sqlalchemy import exc, select, tuple_
 
         super().after_claim()
-        for (mapper, related), keys in self._loaded.items():
-            query = select(mapper).options(*(orm.selectinload(each.class_attribute) for each in related)).execution_options(autoflush=False)
+        for (mapper, options), keys in self._keys.items():
             columns = mapper.primary_key
             for start in range(0, len(keys), _RELOAD_BATCH):
                 batch = keys[start : start + _RELOAD_BATCH]
                 matches = tuple_(*columns).in_(batch) if len(columns) > 1 else columns[0].in_([key[0] for key in batch])
-                self.db.scalars(query.where(matches)).unique().all()
+                query = select(mapper).where(matches).execution_options(autoflush=False)
+                try:
+                    self.db.scalars(query.options(*options)).unique().all()
+                except exc.ArgumentError:  # The options belong to an alias or another class of the query.
+                    self.db.scalars(query).unique().all()
+        # This loads the rest lazily, as a blocking session would.
+        for instance, names in self._attributes:
+            for name in names:
+                with suppress(exc.InvalidRequestError), self.db.no_autoflush:  # The row is gone, or lazy loading is forbidden.
+                    getattr(instance, name)

@@ -55,8 +55,10 @@ impl Block {
 
     /// Returns the outcome of a block whose transaction has ended, and which failed with the database's error `code`.
     pub fn outcome_after_end(self, code: &str) -> TransactionOutcome {
-        // In the other dialects, these errors leave the transaction open, so something else has ended it.
-        if self.dialect == Dialect::MySql { self.outcome_of_failed_commit(code) } else { TransactionOutcome::Unknown }
+        // In the other dialects, these errors leave the transaction open, so something else has ended it. MySQL's lock timeout may
+        // come from DDL, which has committed before it waits.
+        let is_conclusive = self.dialect == Dialect::MySql && code != "1205";
+        if is_conclusive { self.outcome_of_failed_commit(code) } else { TransactionOutcome::Unknown }
     }
 
     /// Returns the outcome of a COMMIT that failed with the database's error `code`, and was followed by a rollback.

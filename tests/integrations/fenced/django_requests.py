@@ -59,6 +59,10 @@ else:
 with locks.lock("dry run") as outer, (dry_run := fenced_transaction(connection, outer)):
     deposit(connection)
     transaction.set_rollback(True)
+with locks.lock("hidden commit") as outer, (hidden := fenced_transaction(connection, outer)):
+    bank.run(connection, "COMMIT")
+    transaction.set_rollback(True)
+assert hidden.outcome == "unknown"
 with locks.lock("nested") as outer, (first := fenced_transaction(connection, outer)), (nested := fenced_transaction(connection, outer)):
     pass
 assert (dry_run.outcome, first.outcome, nested.outcome) == ("rolled back", "committed", "unknown")

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 from pathlib import Path
 
 import asyncpg
@@ -88,6 +89,75 @@ def test_inside_a_sessions_begin_the_block_is_a_savepoint(engine, other, leases)
             session.get(Account, 1).balance += 1
         assert (transaction.outcome, balance(other)) == ("unknown", 0)
     assert run(other, "SELECT balance FROM account ORDER BY id") == [1, 0]
+
+
+@on_databases()
+def test_a_block_that_is_first_in_a_sessions_begin_rolls_back_with_it(engine, other, leases):
+    with pytest.raises(KeyError), orm.Session(engine) as session, session.begin():
+        with fenced_transaction(session, leases[1]):
+            session.get(Account, 1).balance += 1
+        raise KeyError
+    assert balance(other) == 0
+
+
+@on_databases()
+def test_a_listener_that_fails_after_the_commit_does_not_make_it_a_rollback(engine, other, leases):
+    with orm.Session(engine) as session:
+        sqlalchemy.event.listen(session, "after_commit", lambda _: run(other, "INSERT INTO account VALUES (1, 0)"))
+        with pytest.raises(other.IntegrityError) as raised, fenced_transaction(session, leases[1]):
+            session.get(Account, 1).balance += 1
+    assert (raised.value.transaction_outcome, balance(other)) == ("unknown", 1)
+
+
+@on_databases()
+def test_a_failed_flush_does_not_hide_an_earlier_commit(engine, other, leases):
+    for statement, outcome, committed in [("SELECT 1", "rolled back", 0), ("COMMIT", "unknown", 1)]:
+        with orm.Session(engine) as session, pytest.raises(sqlalchemy.exc.IntegrityError) as raised, fenced_transaction(session, leases[1]):
+            session.execute(sqlalchemy.text("UPDATE account SET balance = 1"))
+            session.execute(sqlalchemy.text(statement))
+            session.add(Account(id=1, balance=5))
+        assert (raised.value.transaction_outcome, balance(other)) == (outcome, committed)
+
+
+@on_databases("sqlite")
+def test_an_async_session_reloads_with_the_options_of_its_queries(database_url, other, leases):
+    run(other, "CREATE TABLE ledger (account INTEGER, number INTEGER, amount INTEGER)")
+    run(other, "INSERT INTO ledger VALUES (1, 1, 0), (1, 2, 5)")
+
+    async def main():
+        engine = create_async_engine(database_url.replace(":", "+aiosqlite:", 1))
+        for entity, numbers in [(Account, [2]), (orm.aliased(Account), [1, 2])]:
+            async with AsyncSession(engine) as session:
+                user = await session.scalar(sqlalchemy.select(entity).options(orm.selectinload(entity.entries.and_(Entry.amount > 0))))
+                async with fenced_transaction(session, leases[1]):
+                    assert [each.number for each in user.entries] == numbers
+        await engine.dispose()
+
+    asyncio.run(main())
+
+
+@on_databases("postgresql")
+def test_a_cancellation_never_leaves_a_usable_connection_without_autocommit(database_url, leases):
+    async def main():
+        for turns, is_repeated in itertools.product(range(30), [False, True]):
+            db = await psycopg.AsyncConnection.connect(database_url, autocommit=True)
+
+            async def block(db=db):
+                async with fenced_transaction(db, leases[1]):
+                    await asyncio.Future()
+
+            task = asyncio.create_task(block())
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            task.cancel()
+            # anyio cancels a task again at each `await`.
+            while not task.done():
+                await asyncio.sleep(0)
+                _ = is_repeated and task.cancel()
+            assert db.autocommit or db.closed, turns
+            await db.close()
+
+    asyncio.run(main())
 
 
 @on_databases()

@@ -108,6 +108,18 @@ def test_a_connection_that_breaks_during_the_commit_leaves_it_unknown(connect, o
 
 @pytest.mark.slow
 @on_databases("mysql", "mysql-9")
+def test_ddl_that_times_out_leaves_it_unknown(connect, other, leases):
+    run(other, "CREATE TABLE ledger (account INTEGER)")
+    run(connect(), "SELECT account FROM ledger")
+    with pytest.raises(pymysql.OperationalError) as raised, fenced_transaction(connect(), leases[1]) as db:
+        deposit(db)
+        run(db, "SET lock_wait_timeout = 1")
+        run(db, "TRUNCATE ledger")
+    assert (raised.value.transaction_outcome, balance(other)) == ("unknown", 1)
+
+
+@pytest.mark.slow
+@on_databases("mysql", "mysql-9")
 @pytest.mark.parametrize("is_caught", [False, True])
 def test_a_deadlock_commits_nothing_in_autocommit_mode(is_caught, connect, other, leases, pool):
     run(other, "INSERT INTO account VALUES " + ", ".join(f"({number}, 0)" for number in range(2, 20)))
