@@ -63,7 +63,8 @@ fn one_sentinel_of_three_is_not_enough_to_rule_out_a_failover() {
         assert_eq!(warned(UNREACHABLE), 2);
         release(&late.lock("b").try_acquire().await.unwrap().unwrap()).await;
         server(1).stop(FOREVER);
-        for (client, name) in [(early, "c"), (late, "d")] {
+        let new = client().await;
+        for (client, name) in [(early, "c"), (late, "d"), (new, "e")] {
             assert_fails(Unavailable, client.lock(name).try_acquire().await);
         }
     });

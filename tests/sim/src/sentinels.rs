@@ -102,9 +102,9 @@ impl World {
             b"MASTER" => {
                 let (ip, epoch) = (format!("n{primary}"), epoch.to_string());
                 let age = ((now() - self.nodes[primary].promoted) / MS).to_string();
-                let address = ["ip", &ip, "port", "6379"];
+                let fixed = ["ip", &ip, "port", "6379", "num-slaves", "1"];
                 list(
-                    &[&address[..], &["config-epoch", &epoch, "role-reported-time", &age, "num-other-sentinels", "2"]]
+                    &[&fixed[..], &["config-epoch", &epoch, "role-reported-time", &age, "num-other-sentinels", "2"]]
                         .concat(),
                 )
             }

@@ -25,10 +25,13 @@ impl Sentinels {
         let (server, mut was_blind, mut may_count) = (url.address.location.to_string(), false, true);
         loop {
             let is_blind = self.0.locked().is_blind();
-            // A client may be blind from its start.
-            if may_count && (!is_blind || self.0.locked().replicas == 0) {
+            // A client that has been blind from its start has no count to keep.
+            if may_count && (!is_blind || self.0.locked().confirmed_at.is_none()) {
                 match timeout(HANDSHAKE_TIMEOUT, info::count_replicas(connection)).await {
-                    Ok(Ok(count)) => self.0.locked().replicas = count,
+                    Ok(Ok(count)) => {
+                        let mut roster = self.0.locked();
+                        roster.replicas = if is_blind { roster.replicas.max(count) } else { count };
+                    }
                     Ok(Err(error)) if error.permanent => (may_count, self.0.locked().replicas) = (false, 0),
                     _ => {}
                 }

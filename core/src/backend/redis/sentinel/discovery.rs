@@ -50,7 +50,9 @@ impl Sentinels {
         let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
             let connector = Arc::new(url.with_location(location.clone()));
             let mut roster = self.0.locked();
-            (roster.has_failed_over, roster.replicas) = (hosts.current().is_some(), 0);
+            if hosts.current().is_some() {
+                (roster.has_failed_over, roster.replicas) = (true, 0);
+            }
             hosts.set_current(connector.clone());
             connector
         });

@@ -23,6 +23,8 @@ pub(super) struct Report {
     pub primary: Option<Primary>,
     /// For how long it has named that primary, if it reports that. The sentinel that leads a failover does not, until the failover is over.
     pub named_for: Option<Duration>,
+    /// Whether it knows of a replica, which it could promote.
+    pub has_replica: bool,
     /// Its own ID, if it reports one.
     pub id: Option<String>,
     /// The other sentinels that watch the primary, if they were listed this time.
@@ -133,7 +135,8 @@ impl Session {
         let epoch = field(&details, "config-epoch").and_then(|epoch| epoch.parse().ok());
         let named_for = location.as_ref().and_then(|location| self.named_for(location, &details));
         let primary = location.map(|location| Primary { location, epoch });
-        Ok(Report { primary, named_for, id: open.id.clone(), peers })
+        let has_replica = field(&details, "num-slaves").is_some_and(|count| count != "0");
+        Ok(Report { primary, named_for, has_replica, id: open.id.clone(), peers })
     }
 
     /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.
