@@ -1,7 +1,6 @@
 """The asyncio scheduled job: `AsyncScheduledJob`."""
 
 from collections.abc import Awaitable, Callable, Coroutine
-from functools import lru_cache
 from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _blocks, _events, _loop, _observer, _quorlock
@@ -17,6 +16,7 @@ from ._scheduled import (
     JobRun,
     TickOutcome,
     logging_failure_to_record,
+    once_per_name,
     record_exception,
     running,
     skipped,
@@ -104,7 +104,7 @@ class AsyncScheduledJob(BaseScheduledJob):
 
 def decorator(name: NameFunction, job: Callable[[str], AsyncScheduledJob]) -> AsyncScheduledDecorator:
     """Return a decorator that runs each call as the job whose name it builds from the call's arguments."""
-    job = lru_cache(job)  # A job warns of its schedule only once.
+    job = once_per_name(job)
     job("unnamed")  # An invalid option is reported now, and not at the first tick.
 
     def decorate(function: Callable[P, Coroutine[Any, Any, R]]) -> AsyncScheduledFunction[P, R]:

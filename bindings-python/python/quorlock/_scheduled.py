@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, Protocol, Self, TypeAlias, TypeVar, overload
 
 from . import _quorlock
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")
+_J = TypeVar("_J")
 S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 
@@ -226,6 +228,12 @@ def running(run: JobRun) -> Iterator[None]:
             yield
     finally:
         _current.reset(token)
+
+
+def once_per_name(job: Callable[[str], _J]) -> Callable[[str], _J]:
+    """Keep the jobs of recent names, so that each warns of its schedule only once. `job` rejects a name that is not a string."""
+    cached = lru_cache(1024)(job)
+    return lambda name: cached(name) if isinstance(name, str) else job(name)
 
 
 def skipped(row: SkipRow) -> TickOutcome[Any]:

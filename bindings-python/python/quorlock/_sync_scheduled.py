@@ -1,7 +1,6 @@
 """The blocking scheduled job: `ScheduledJob`."""
 
 from collections.abc import Callable
-from functools import lru_cache
 from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _blocked_loop, _events, _quorlock
@@ -16,6 +15,7 @@ from ._scheduled import (
     ScheduledFunction,
     TickOutcome,
     logging_failure_to_record,
+    once_per_name,
     record_exception,
     running,
     skipped,
@@ -103,7 +103,7 @@ class ScheduledJob(BaseScheduledJob):
 
 def decorator(name: NameFunction, job: Callable[[str], ScheduledJob]) -> ScheduledDecorator:
     """Return a decorator that runs each call as the job whose name it builds from the call's arguments."""
-    job = lru_cache(job)  # A job warns of its schedule only once.
+    job = once_per_name(job)
     job("unnamed")  # An invalid option is reported now, and not at the first tick.
 
     def decorate(function: Callable[P, R]) -> ScheduledFunction[P, R]:

@@ -35,8 +35,8 @@ scenarios! {
     reconnect_keeps_the_lease reentrant reentrant_kinds reentrant_loss release_twice renewal_keeps
     renewal_restores_the_lock replicas restart_guard run_once run_once_after_a_failure run_once_attempts
     run_once_attempts_outlast run_once_finish_retries run_once_forget_ends_delay run_once_hangs run_once_on_a_quorum
-    rw_lock rw_lock_invalid rw_lock_on_a_quorum scheduled scheduled_attempts scheduled_clock_ahead scheduled_invalid
-    scheduled_on_a_quorum scheduled_overlap scheduled_takeover scheduled_ticks scripts_flushed semaphore
+    rw_lock rw_lock_invalid rw_lock_on_a_quorum scheduled scheduled_again scheduled_attempts scheduled_clock_ahead
+    scheduled_invalid scheduled_on_a_quorum scheduled_overlap scheduled_takeover scheduled_ticks scripts_flushed semaphore
     semaphore_invalid semaphore_invalid_on_a_quorum semaphore_more_permits semaphore_several sentinel server_frozen
     server_killed slot_moves taken_lock_is_lost ttl_is_milliseconds two_servers wait_ends_with_deletion
     wait_ends_with_expiry wait_ends_with_release wait_is_bounded wait_that_ends_leaves_nothing wait_without_messages
@@ -77,9 +77,9 @@ mod slow {
             rate_limit_in_order rate_limit_invalid rate_limit_strict rate_limit_together rate_limit_zero
             reconnect_keeps_the_lease reentrant reentrant_kinds reentrant_loss restart_guard run_once
             run_once_after_a_failure run_once_attempts run_once_attempts_outlast run_once_forget_ends_delay
-            run_once_hangs rw_lock rw_lock_invalid scheduled scheduled_attempts scheduled_clock_ahead scheduled_invalid
-            scheduled_overlap scheduled_takeover scheduled_ticks scripts_flushed semaphore semaphore_invalid
-            semaphore_more_permits semaphore_several server_frozen server_killed taken_lock_is_lost ttl_is_milliseconds
+            run_once_hangs rw_lock rw_lock_invalid scheduled scheduled_again scheduled_attempts scheduled_clock_ahead
+            scheduled_invalid scheduled_overlap scheduled_takeover scheduled_ticks scripts_flushed semaphore
+            semaphore_invalid semaphore_more_permits semaphore_several server_frozen server_killed taken_lock_is_lost ttl_is_milliseconds
             wait_ends_with_deletion wait_ends_with_release wait_that_ends_leaves_nothing wait_without_messages
             wait_zero_is_busy within within_shared wrong_type_is_refused
         }

@@ -28,14 +28,15 @@ impl JobProgress {
         let (schedule, now) = (Schedule::from_stored(record.schedule.as_ref()?)?, to_ms(record.read_at));
         let running = record.last_attempt.as_ref().filter(|run| run.outcome == RunOutcome::Running);
         let running = running.map(|run| to_ms(run.tick));
-        let pending = schedule.ticks_after(record.pending_after);
-        let pending = pending.filter(|tick| Some(*tick) != running && schedule.is_required(*tick));
-        let mut pending = pending.map(|tick| schedule.latest_firing(tick)).peekable();
+        let is_pending = |tick: &u64| Some(*tick) != running && schedule.is_required(*tick);
+        let pending = || schedule.ticks_after(record.pending_after).filter(is_pending);
         let cutoff = now.saturating_sub(grace.unwrap_or(Self::DEFAULT_GRACE).as_millis() as u64);
+        let missed = pending().take_while(|tick| *tick < cutoff).filter(|tick| schedule.latest_firing(*tick) < cutoff);
         Some(JobProgress {
             next_tick: to_time(schedule.next(now)?),
-            due_tick: to_time(*pending.peek()?),
-            missed: pending.take_while(|tick| *tick < cutoff).take(Self::MAX_MISSED).count(),
+            // The tick after a change of the clocks may be due before the one at it.
+            due_tick: to_time(pending().take(2).map(|tick| schedule.latest_firing(tick)).min()?),
+            missed: missed.take(Self::MAX_MISSED).count(),
         })
     }
 }
@@ -85,6 +86,7 @@ mod tests {
         assert_eq!(at("Europe/Berlin 0 */2 * * *", "03-28T23:00", "03-29T01:45"), Some((ms("03-29T02:00"), 0)));
         assert_eq!(at("Europe/Berlin 30 2 * * *", "03-28T01:30", "03-29T01:45"), Some((ms("03-29T02:00"), 0)));
         assert_eq!(at("Europe/Berlin 30 2 * * *", "03-28T01:30", "03-29T02:06"), Some((ms("03-29T02:00"), 1)));
+        assert_eq!(at("Europe/Berlin */5 * * * *", "03-29T00:55", "03-29T01:21"), Some((ms("03-29T01:05"), 3)));
         assert_eq!(at("Europe/Berlin */15 * * * *", "10-25T00:45", "10-25T01:55"), Some((ms("10-25T02:00"), 0)));
     }
 
