@@ -2,9 +2,10 @@
 
 import sys
 from collections import defaultdict
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import Any, TypeVar, cast
+from functools import cache
+from typing import Any, NamedTuple, TypeVar, cast
 
 from ._dbapi import _is_autocommitting
 from ._django_routing import route_reads
@@ -167,7 +168,8 @@ class SqlAlchemy(Adapter):
             finally:
                 self._ending = None
 
-        listeners = [(self._connection(), "commit", on_commit), (self._connection(), "rollback", on_rollback)]
+        connection = self._connection()
+        listeners: list[tuple[Any, str, Callable[[Any], None]]] = [(connection, "commit", on_commit), (connection, "rollback", on_rollback)]
         if self._is_session:
             listeners.append((self.db, "after_commit", after_commit))
         for listener in listeners:
@@ -204,9 +206,7 @@ class AsyncSqlAlchemy(SqlAlchemy):
     def __init__(self, db: Any) -> None:
         super().__init__(db.sync_session if hasattr(db, "sync_session") else db.sync_connection)
         self._async_db = db
-        # The primary keys of the loaded objects, by their mapper and the options of their query.
-        self._keys: defaultdict[tuple[Any, tuple[Any, ...]], list[Any]] = defaultdict(list)
-        self._attributes: list[tuple[Any, list[str]]] = []
+        self._loaded: list[_Loaded] = []
 
     async def call(self, work: Coroutine[Any, Any, _T]) -> _T:
         return cast(_T, await self._async_db.run_sync(lambda _: complete(work)))
@@ -219,15 +219,23 @@ class AsyncSqlAlchemy(SqlAlchemy):
         for state in map(inspect, self.db.identity_map.values() if self._is_session else ()):
             if not state.expired:
                 options = tuple(state.load_options) if len(state.load_path) == 1 else ()
-                self._keys[state.mapper, options].append(state.identity)
-                self._attributes.append((state.object, [name for name in state.mapper.attrs.keys() if name in state.dict]))
+                names = [name for name in state.mapper.attrs.keys() if name in state.dict]
+                self._loaded.append(_Loaded(state.object, state, options, names))
 
     def after_claim(self) -> None:
         """Read the expired objects again, because an attribute cannot await that: it would raise MissingGreenlet."""
+        super().after_claim()
+        # The options of an object's own query come first, because they may filter a collection.
+        self._reload((each.state, each.options) for each in self._loaded)
+        self._reload((each.state, options) for each in self._loaded if (options := each.options_for_missing()))
+
+    def _reload(self, objects: Iterable[tuple[Any, tuple[Any, ...]]]) -> None:
         from sqlalchemy import exc, select, tuple_
 
-        super().after_claim()
-        for (mapper, options), keys in self._keys.items():
+        groups = defaultdict(list)
+        for state, options in objects:
+            groups[state.mapper, options].append(state.identity)
+        for (mapper, options), keys in groups.items():
             columns = mapper.primary_key
             for start in range(0, len(keys), _RELOAD_BATCH):
                 batch = keys[start : start + _RELOAD_BATCH]
@@ -237,8 +245,27 @@ class AsyncSqlAlchemy(SqlAlchemy):
                     self.db.scalars(query.options(*options)).unique().all()
                 except exc.ArgumentError:  # The options belong to an alias or another class of the query.
                     self.db.scalars(query).unique().all()
-        # This loads the rest lazily, as a blocking session would.
-        for instance, names in self._attributes:
-            for name in names:
-                with suppress(exc.InvalidRequestError), self.db.no_autoflush:  # The row is gone, or lazy loading is forbidden.
-                    getattr(instance, name)
+
+
+class _Loaded(NamedTuple):
+    """An object of a session, with the loader options of its query, and the attributes that it had before the claim."""
+
+    instance: object
+    """The session holds it only weakly."""
+    state: Any
+    options: tuple[Any, ...]
+    names: list[str]
+
+    def options_for_missing(self) -> tuple[Any, ...]:
+        attributes = (self.state.mapper.attrs[name] for name in self.names if name not in self.state.dict)
+        return tuple(option for each in attributes if (option := _loader_option(each)) is not None)
+
+
+@cache
+def _loader_option(attribute: Any) -> Any:
+    """Return the option that loads an attribute, or None. It is always the same object, so that objects can be grouped by it."""
+    from sqlalchemy import orm
+
+    if isinstance(attribute, orm.RelationshipProperty):
+        return None if attribute.lazy in ("dynamic", "write_only") else orm.selectinload(attribute.class_attribute)
+    return orm.undefer(attribute.class_attribute) if isinstance(attribute, orm.ColumnProperty) else None

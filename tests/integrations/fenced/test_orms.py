@@ -131,6 +131,11 @@ def test_an_async_session_reloads_with_the_options_of_its_queries(database_url, 
                 user = await session.scalar(sqlalchemy.select(entity).options(orm.selectinload(entity.entries.and_(Entry.amount > 0))))
                 async with fenced_transaction(session, leases[1]):
                     assert [each.number for each in user.entries] == numbers
+        async with AsyncSession(engine) as session:
+            user = await session.get(Account, 1, options=[orm.raiseload(Account.entries)])
+            orm.attributes.set_committed_value(user, "entries", [])
+            async with fenced_transaction(session, leases[1]):
+                assert len(user.entries) == 2
         await engine.dispose()
 
     asyncio.run(main())
