@@ -147,6 +147,7 @@ impl<C: Clone> Supervisor<C> {
         matches!(*self.state.borrow(), State::Closed)
     }
 
+    #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
     pub(crate) fn is_down(&self) -> bool {
         matches!(*self.state.borrow(), State::Down(_))
     }
