@@ -227,7 +227,9 @@ class AsyncSqlAlchemy(SqlAlchemy):
         super().after_claim()
         # The options of an object's own query come first, because they may filter a collection.
         self._reload((each.state, each.options) for each in self._loaded)
-        self._reload((each.state, options) for each in self._loaded if (options := each.options_for_missing()))
+        # Objects that lack the same attributes share their options, and so their query.
+        options_for = cache(_loader_options)
+        self._reload((each.state, options) for each in self._loaded if (options := options_for(each.missing())))
 
     def _reload(self, objects: Iterable[tuple[Any, tuple[Any, ...]]]) -> None:
         from sqlalchemy import exc, select, tuple_
@@ -256,16 +258,13 @@ class _Loaded(NamedTuple):
     options: tuple[Any, ...]
     names: list[str]
 
-    def options_for_missing(self) -> tuple[Any, ...]:
-        attributes = (self.state.mapper.attrs[name] for name in self.names if name not in self.state.dict)
-        return tuple(option for each in attributes if (option := _loader_option(each)) is not None)
+    def missing(self) -> tuple[Any, ...]:
+        return tuple(self.state.mapper.attrs[name] for name in self.names if name not in self.state.dict)
 
 
-@cache
-def _loader_option(attribute: Any) -> Any:
-    """Return the option that loads an attribute, or None. It is always the same object, so that objects can be grouped by it."""
+def _loader_options(attributes: tuple[Any, ...]) -> tuple[Any, ...]:
     from sqlalchemy import orm
 
-    if isinstance(attribute, orm.RelationshipProperty):
-        return None if attribute.lazy in ("dynamic", "write_only") else orm.selectinload(attribute.class_attribute)
-    return orm.undefer(attribute.class_attribute) if isinstance(attribute, orm.ColumnProperty) else None
+    related = (each for each in attributes if isinstance(each, orm.RelationshipProperty) and each.lazy not in ("dynamic", "write_only"))
+    columns = (each for each in attributes if isinstance(each, orm.ColumnProperty))
+    return (*(orm.selectinload(each.class_attribute) for each in related), *(orm.undefer(each.class_attribute) for each in columns))
