@@ -6,23 +6,9 @@ use crate::net::url::TlsMode;
 use crate::net::url::common::{Overrides, Reason};
 use std::collections::BTreeMap;
 
-/// Parameters that only tune another client: its pool, timeouts, caches, encodings and types.
-const IGNORED: &str = "adapter advisorylocks allowallfiles allowcleartextpasswords allowfallbacktoplaintext allowmultiqueries \
-    allownativepasswords allowpublickeyretrieval applicationname assumeminserverversion asyncfallback atomicrequests autocommit \
-    autoreconnect autosave binaryparameters binaryprefix binarytransfer characterencoding charactersetresults charset \
-    checkconnliveness checkouttimeout clientencoding clientfoundrows collation columnswithalias commandtimeout compress connhealthchecks \
-    connmaxage connectionattributes connectioncollation connectionlimit connectiontimezone connecttimeout createdatabaseifnotexist \
-    currentschema datestrings datestyle decimalnumbers defaultqueryexecmode defaultrowfetchsize descriptioncachecapacity \
-    disableserversidecursors encoding extrafloatdigits failoverreadonly fallbackapplicationname gssdelegation gsslib \
-    idleintransactionsessiontimeout idletimeout initcommand interpolateparams jit krbsrvname loadbalancehosts loc localinfile \
-    locktimeout logintimeout maxallowedpacket maxconnectionlifetime maxidleconnectionlifetime maxprotocolversion maxreconnects \
-    minmessages minprotocolversion multiplestatements multistatements namedplaceholders nullcatalogmeanscurrent parsetime pgbouncer \
-    preferquerymode prefersimpleprotocol programname queuelimit readtimeout reapingfrequency reconnect rejectreadonly \
-    rewritebatchedinserts rewritebatchedstatements schema schemasearchpath searchpath servertimezone serverversion sessionvariables \
-    sockettimeout sqlmode sslcompression sslmaxprotocolversion sslsni statementlimit statementtimeout stringtype supa \
-    supportbignumbers targetservertype targetsessionattrs tcpkeepalive tcpnodelay tcpusertimeout timeout timezone tinyint1isbit \
-    uselegacydatetimecode uselibpqcompat uselocalsessionstate useserverprepstmts useunicode waitforconnections waittimeout workaround \
-    writetimeout zerodatetimebehavior";
+/// Parameters that only tune another client: its pool, timeouts, caches, logs, encodings and types. The list has all such properties of
+/// pgJDBC, Connector/J and MariaDB's JDBC driver. Those about security or about which server to use do not belong in it.
+const IGNORED: &str = include_str!("ignored_parameters.txt");
 /// Prefixes of further such parameters.
 const IGNORED_PREFIXES: [&str; 7] =
     ["cache", "keepalives", "pool", "prepare", "prepstmt", "statementcache", "xmigrations"];
@@ -201,7 +187,7 @@ impl Parameters {
             ("sslpassword" | "sslidentity", _) => {
                 return Err(Rejection::Secret("pass client_cert and client_key in PEM form, without a passphrase"));
             }
-            _ if IGNORED.split(' ').any(|ignored| ignored == name) => {}
+            _ if IGNORED.split_ascii_whitespace().any(|ignored| ignored == name) => {}
             _ if IGNORED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => {}
             _ => return Err(Rejection::Unknown),
         }

@@ -43,6 +43,7 @@ fn parameters_of_hosts_and_frameworks_are_accepted() {
         (r#"ssl={"rejectUnauthorized":true}"#, "VerifyFull"),
         ("useSSL=false&requireSSL=true", "Require"),
         ("useSSL=false&allowPublicKeyRetrieval=true&characterEncoding=UTF-8&cachePrepStmts=true", "Disable"),
+        ("useJDBCCompliantTimezoneShift=true&useAffectedRows=true&useBulkStmts=true&loggerLevel=OFF", "Prefer"),
         ("keepalives=1&keepalives_idle=30&pool=5&pool_max_conns=10&prepared_statements=false", "Prefer"),
         ("schema=public&pgbouncer=true&connection_limit=1&socket_timeout=10&statement_cache_size=0", "Prefer"),
     ] {
@@ -131,6 +132,8 @@ fn errors_name_the_cause_and_no_secret() {
         ("postgres://app:s3cret@h/db?sslmode=on", r#"sslmode="on": write disable"#),
         ("postgres://app:s3cret@h/db?sslmode=no-verify", "ca_file"),
         ("postgres://app:s3cret@h/db?gssencmode=require", "gssencmode"),
+        ("mysql://app:s3cret@h/db?socketFactory=a.B", r#""socketFactory", which is not known"#),
+        ("mysql://app:s3cret@h/db?tlsVersions=TLSv1.3", r#""tlsVersions", which is not known"#),
         ("postgres://app@h/db?sslpassword=s3cret", "sslpassword"),
         ("postgres://app:1?s3cret@h/db", "unescaped"),
         ("postgres://app@h:s3cret/db", "port"),
