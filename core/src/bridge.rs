@@ -6,7 +6,7 @@ use crate::lease::handle::Lease;
 use crate::lease::holding::loss_callback::RunOn;
 use crate::lease::holding::machine::Event;
 use crate::options::LockOptions;
-use crate::primitives::admin::probe;
+use crate::primitives::admin::{doctor, probe};
 use crate::primitives::job_lock;
 use crate::primitives::scheduled::{self, JobRecord, JobRun, Scheduled, ScheduledJob};
 use crate::quorum::context::Stage;
@@ -20,9 +20,11 @@ use std::mem::ManuallyDrop;
 use std::sync::Mutex;
 use std::time::Duration;
 
+pub use crate::backend::checks::Finding;
 pub use crate::backend::registration::language;
 pub use crate::error::option_names::camel_case_options;
 pub use crate::lease::handle::shared::SharedLease;
+pub use crate::net::risks::{Check, Risk};
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
 pub use crate::primitives::admin::listing::Listing;
 pub use crate::primitives::job_lock::{JobGrant, JobMode};
@@ -239,6 +241,25 @@ pub async fn ping(client: &Client, timeout: Duration) -> Result<Vec<(ServerStatu
     let warnings =
         client.handle.state()?.backends.iter().map(|backend| backend.connection().traffic().risks.messages());
     Ok(servers.into_iter().zip(warnings).collect())
+}
+
+/// Examines the servers that `client` has just pinged and [probed](probe) with this `prefix`. `ttl` and `timeout` are the TTL and the
+/// `server_timeout` of the programs that use them.
+pub async fn diagnose(
+    client: &Client,
+    probed: Vec<(ServerStatus, Option<Error>)>,
+    prefix: Option<&str>,
+    ttl: Option<Duration>,
+    timeout: Option<Duration>,
+) -> Result<Vec<Finding>> {
+    let probed = probed.into_iter().map(|(server, error)| {
+        let is_replica = (server.role == Some("replica")).then(|| "it is a replica: connect to the primary".to_owned());
+        doctor::Probed {
+            round_trip: server.answer,
+            grant_error: error.map(|it| it.message().to_owned()).or(is_replica),
+        }
+    });
+    doctor::diagnose(&client.handle, probed.collect(), prefix, ttl, timeout).await
 }
 
 /// Returns whether the servers that `client` has just pinged can grant a new lease: a majority is usable, and the restart guard counts it.

@@ -1,6 +1,7 @@
 //! The [`Backend`] trait, which has one part for each job, and the interfaces that only some backends offer.
 
 use crate::backend::atomic::AtomicUpdates;
+use crate::backend::checks::Examination;
 use crate::backend::keys::Keys;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
@@ -132,6 +133,8 @@ pub(crate) trait Connection: Send + Sync {
     fn timeout(&self) -> Duration;
     /// Checks the server's health, connecting if necessary.
     fn ping(&self, timeout: Duration) -> Response<Pong>;
+    /// Reads and judges the servers' settings, within seconds. It changes nothing, and names no key but those of `test_lock`.
+    fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination>;
     /// Deletes the client's registration permanently. On an unreachable server, it expires instead.
     fn unregister(&self) -> BoxFuture<'static, ()>;
     /// Closes the connection once everything that was sent has been answered.

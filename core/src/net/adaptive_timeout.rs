@@ -14,7 +14,7 @@ use std::time::Duration;
 /// The shortest idle time after which a connection may be dead.
 pub(crate) const MIN_IDLE_THRESHOLD: Duration = Duration::from_millis(100);
 /// One round trip for the request, one more if the server lacks the script, and twice that for jitter.
-const REQUEST_ROUND_TRIPS: u32 = 4;
+pub(crate) const REQUEST_ROUND_TRIPS: u32 = 4;
 /// For a request that needs a new connection: TCP, TLS and the handshake come first.
 const CONNECT_ROUND_TRIPS: u32 = 8;
 /// Extra time allowed for each other request in flight: about ten times a script's run time.

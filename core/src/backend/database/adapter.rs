@@ -4,6 +4,7 @@ use super::executor::{Body, Executor, Job, Operation, Priority};
 use super::session::whole_ms;
 use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, Snapshot, demand};
 use crate::backend::capability::Kind;
+use crate::backend::checks::{self, Examination, Finding};
 use crate::backend::interface::{Backend, Connection, Inspection, Locks, Values};
 use crate::backend::keys::Keys;
 use crate::backend::reply::{
@@ -18,10 +19,10 @@ use crate::backend::subscriptions::Subscription;
 use crate::backend::token::NO_CLIENT;
 use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
-use crate::net::endpoint::Endpoint;
+use crate::net::{endpoint::Endpoint, risks::Check};
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::{FutureExt, TryFutureExt};
 use std::sync::Arc;
 use std::time::Duration;
@@ -296,6 +297,26 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
         Box::pin(
             async move { tokio::time::timeout(timeout, ping).await.map_err(|_| BackendError::timed_out(timeout))? },
         )
+    }
+
+    fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination> {
+        let (database, address) = (self.0.database.clone(), self.address().to_owned());
+        let settings =
+            self.run(Operation::on_key(&test_lock.lock), |session, _| async move { session.examine().await });
+        let time = self.read_record(database.setup.registration.key()).map_ok(|reply| reply.time_us);
+        let fifo = OptionFuture::from(S::TESTS_NOTIFICATIONS.then(|| checks::fifo(self.subscribe(""))));
+        Box::pin(async move {
+            let nodes = async { S::examine_nodes(&database, database.nodes.all(&database.url).await).await };
+            let (settings, clock, fifo, mut findings) =
+                tokio::join!(checks::step(settings), checks::read_clock(time), fifo, nodes);
+            let unknown =
+                |error: BackendError| S::CHECKS.iter().map(|check| (*check, Err(error.cause.clone()))).collect();
+            let mut verdicts: Vec<_> = settings.unwrap_or_else(unknown);
+            verdicts.push((Check::Clock, clock));
+            verdicts.extend(fifo.map(|verdict| (Check::Fifo, verdict)));
+            findings.extend(Finding::all(address, verdicts));
+            Examination { findings, ..Examination::default() }
+        })
     }
 
     fn awaits_late_reply(&self) -> bool {

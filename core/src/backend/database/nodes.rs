@@ -5,13 +5,16 @@
 
 use super::DbResult;
 use super::login_backoff::LoginBackoff;
+use crate::backend::checks::STEP_TIMEOUT;
 use crate::net::dns::HostResolver;
 use crate::net::url::{DatabaseUrl, Location};
 use crate::runtime::sync::Locked;
+use futures_util::future::join_all;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::time::timeout;
 
 /// A resolver asks its second name server after 5 s. The rest of the login timeout is left for the login.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(7);
@@ -51,6 +54,16 @@ impl Nodes {
             Ok(addresses) => addresses.into_iter().map(|address| (node(Some(address)), Ok(()))).collect(),
             Err(error) => vec![(node(None), Err(error))],
         }
+    }
+
+    /// Returns the nodes of all hosts. A host that is not resolved in time has one without an address.
+    pub(super) async fn all(&self, url: &DatabaseUrl) -> Vec<Node> {
+        let resolve = async |host| {
+            let unresolved = |_| vec![(Node { host, address: None }, Ok(()))];
+            timeout(STEP_TIMEOUT, self.resolve(url, host)).await.unwrap_or_else(unresolved)
+        };
+        let hosts = join_all((0..url.nodes.len()).map(resolve).collect::<Vec<_>>()).await;
+        hosts.into_iter().flatten().map(|(node, _)| node).collect()
     }
 
     /// Returns why a node has refused its last login, if any has.

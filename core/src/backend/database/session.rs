@@ -6,8 +6,10 @@
 
 use super::{Database, DbFuture, Node};
 use crate::backend::capability::Capability;
+use crate::backend::checks::{Finding, Verdict};
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
+use crate::net::risks::Check;
 use futures_util::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,6 +108,10 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     const HAS_EQUAL_NODES: bool = false;
     /// If not, a crash can undo a release, so each new connection repeats the latest ones.
     const HAS_DURABLE_RELEASES: bool = true;
+    /// The checks of [`DatabaseSession::examine`], which are unknown if that fails.
+    const CHECKS: &[Check] = &[];
+    /// Whether [`DatabaseSession::listen`] tests that notifications arrive.
+    const TESTS_NOTIFICATIONS: bool = false;
 
     /// Logs in at this node if it is writable, and creates or upgrades the schema.
     fn connect(database: &Arc<Database>, node: Node) -> impl DbFuture<(Self, Driver)>;
@@ -128,6 +134,14 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Whether the node answers a request that does not wait for its disk. If so, a slow operation gets [more time](crate::backend::supervisor::health_check).
     fn is_responsive(&self) -> impl Future<Output = bool> + Send {
         async { false }
+    }
+    /// Reads and judges the settings of this connection's server.
+    fn examine(&self) -> impl DbFuture<Vec<(Check, Verdict)>> {
+        async { Ok(Vec::new()) }
+    }
+    /// Examines each of these nodes on a connection of its own, within seconds.
+    fn examine_nodes(_database: &Arc<Database>, _nodes: Vec<Node>) -> impl Future<Output = Vec<Finding>> + Send {
+        async { Vec::new() }
     }
     /// Cancels what is still running, before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send {

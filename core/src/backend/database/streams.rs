@@ -50,6 +50,11 @@ impl Database {
         &self.url.nodes[node.host]
     }
 
+    /// A node's address for messages. One host name may have several nodes.
+    pub(crate) fn node_name(&self, node: Node) -> String {
+        node.address.map_or_else(|| self.host(node).location.to_string(), |address| address.to_string())
+    }
+
     /// Every connection that authenticates goes through its node's backoff.
     pub(crate) fn backoff(&self, node: Node) -> Arc<LoginBackoff> {
         self.nodes.backoff(node)

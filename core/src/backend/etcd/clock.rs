@@ -29,7 +29,7 @@ pub(super) struct Reading {
     sent: Moment,
     received: Moment,
     /// `None` if the port serves only gRPC.
-    date_us: Option<u64>,
+    pub date_us: Option<u64>,
 }
 
 impl MemberClock {

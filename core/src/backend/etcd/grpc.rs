@@ -208,7 +208,7 @@ impl Grpc {
 
     pub(super) async fn run(&self, txn: Txn) -> DbResult<TxnResponse> {
         let messages::TxnResponse { header, succeeded, responses } = self.transport.call("KV/Txn", txn.0).await?;
-        let ResponseHeader { revision, raft_term: term } = self.observe(header)?;
+        let ResponseHeader { revision, raft_term: term, .. } = self.observe(header)?;
         let entry = |KeyValue { key, mod_revision, value, lease }| Entry {
             key: String::from_utf8_lossy(&key).into_owned(),
             mod_revision,
@@ -224,6 +224,11 @@ impl Grpc {
     /// Returns what the member reports without asking the others.
     pub(super) async fn status(&self) -> DbResult<StatusResponse> {
         self.transport.call("Maintenance/Status", Empty {}).await
+    }
+
+    pub(super) async fn count_members(&self) -> DbResult<usize> {
+        let list: messages::MemberListResponse = self.transport.call("Cluster/MemberList", Empty {}).await?;
+        Ok(list.members.len())
     }
 
     /// Creates or renews the lease with this ID, so that it lasts for at least `ttl`. Returns the ID.

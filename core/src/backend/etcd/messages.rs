@@ -10,6 +10,8 @@ pub(super) struct Empty {}
 
 #[derive(Clone, Copy, Message)]
 pub(super) struct ResponseHeader {
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
     #[prost(uint64, tag = "3")]
     pub revision: u64,
     #[prost(uint64, tag = "4")]
@@ -246,6 +248,12 @@ pub(super) struct LeaseTimeToLiveResponse {
     pub ttl: i64,
     #[prost(int64, tag = "4")]
     pub granted_ttl: i64,
+}
+
+#[derive(Message)]
+pub(super) struct MemberListResponse {
+    #[prost(message, repeated, tag = "2")]
+    pub members: Vec<Empty>,
 }
 
 #[derive(Message)]

@@ -4,6 +4,7 @@ mod acquire;
 mod clock;
 mod contention;
 mod entries;
+mod examine;
 mod expiry;
 mod extend;
 mod grpc;

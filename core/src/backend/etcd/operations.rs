@@ -5,12 +5,14 @@ use super::grpc::{Grpc, LeaseTime, Txn, TxnResponse, single_key, with_prefix};
 use super::leases::Lease;
 use super::messages::StatusResponse;
 use super::session::{Etcd, Shared, lease_id};
-use super::{expiry, transport, version};
+use super::{examine, expiry, transport, version};
+use crate::backend::checks::{Finding, Verdict};
 use crate::backend::database::{
     Attempt, CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot,
     TRY_OTHER_TRANSPORT,
 };
 use crate::backend::reply::AcquireReply;
+use crate::net::risks::Check;
 use crate::runtime::sync::Locked;
 use futures_util::future::{join3, try_join_all};
 use percent_encoding::percent_decode_str;
@@ -23,6 +25,7 @@ impl DatabaseSession for Etcd {
     /// Large, because the gRPC proxy forwards keep-alives only twice a second.
     const RENEWALS_IN_FLIGHT: usize = 256;
     const HAS_EQUAL_NODES: bool = true;
+    const CHECKS: &[Check] = &[Check::Persistence, Check::Clock];
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Etcd, Driver)> {
         let connected = async {
@@ -72,6 +75,18 @@ impl DatabaseSession for Etcd {
     /// A refusal is an answer too: some versions report their status only to root.
     async fn is_responsive(&self) -> bool {
         self.grpc.status().await.err().is_none_or(|error| error.permanent)
+    }
+
+    async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
+        let mut unknown = vec![(Check::Persistence, "etcd does not report whether it runs with --unsafe-no-fsync")];
+        if self.clock.read(&self.database).await?.date_us.is_none() {
+            unknown.push((Check::Clock, "etcd does not serve HTTP on this port, which would reveal its clock"));
+        }
+        Ok(unknown.into_iter().map(|(check, reason)| (check, Err(reason.to_owned()))).collect())
+    }
+
+    async fn examine_nodes(database: &Arc<Database>, nodes: Vec<Node>) -> Vec<Finding> {
+        examine::examine_members(database, nodes).await
     }
 
     fn expect_acquire(database: &Database, ttl: Duration) {

@@ -1,8 +1,9 @@
 //! Refuses etcd versions on which locks cannot work, and warns about those that can lose a lock.
 
+use crate::backend::checks::{Verdict, risk_if};
 use crate::backend::database::DbResult;
 use crate::error::backend::BackendError;
-use crate::net::risks::Risks;
+use crate::net::risks::{Check, Risk, Risks};
 use crate::runtime::events;
 
 type Version = [u32; 3];
@@ -10,7 +11,11 @@ type Version = [u32; 3];
 /// Earlier versions have no nested transactions, and compare only the first key of a range.
 const OLDEST: Version = [3, 3, 0];
 
-const REVOKES_LEASES: &str = "this etcd version can revoke a renewed lease after its leader stalls, which admits a second holder: upgrade to 3.4.31, 3.5.13 or later";
+const REVOKES_LEASES: Risk = Risk::new(
+    Check::Version,
+    "this etcd version can revoke a renewed lease after its leader stalls, which admits a second holder: upgrade to 3.4.31, 3.5.13 or later",
+    "upgrade to 3.4.31, 3.5.13 or later",
+);
 
 /// Parses `MAJOR.MINOR.PATCH`, with any suffix such as `-rc.1`.
 fn parse(version: &str) -> Option<Version> {
@@ -18,20 +23,24 @@ fn parse(version: &str) -> Option<Version> {
     Some([numbers.next()??, numbers.next()??, numbers.next()??])
 }
 
-/// Whether a leader that resumes after a stall revokes leases that were renewed meanwhile (<https://github.com/etcd-io/etcd/issues/15247>).
-fn revokes_renewed_leases(version: Version) -> bool {
-    version < [3, 4, 31] || ([3, 5, 0]..[3, 5, 13]).contains(&version)
+/// Judges whether a leader that resumes after a stall revokes leases that were renewed meanwhile (<https://github.com/etcd-io/etcd/issues/15247>).
+pub(super) fn judge(reported: &str) -> Verdict {
+    let version = parse(reported).ok_or_else(|| format!("the version {reported:?} is not understood"))?;
+    let is_affected = version < [3, 4, 31] || ([3, 5, 0]..[3, 5, 13]).contains(&version);
+    risk_if(is_affected, REVOKES_LEASES, format!("etcd {reported}"))
 }
 
 /// Checks the version that a member of `server` has reported.
 pub(super) fn check(reported: &str, server: &str, risks: &Risks) -> DbResult<()> {
-    let Some(version) = parse(reported) else { return Ok(()) };
-    if version < OLDEST {
+    if parse(reported).is_some_and(|version| version < OLDEST) {
         let cause = format!("etcd {reported} is too old for quorlock: upgrade to 3.4.31, 3.5.13 or later");
         return Err(BackendError::refused(cause));
     }
-    if revokes_renewed_leases(version) && risks.add(server, REVOKES_LEASES) {
-        events::warn!(%server, version = %reported, "{REVOKES_LEASES}");
+    if let Ok((Some(risk), detail)) = judge(reported)
+        && risks.add(server, risk, &detail)
+    {
+        let message = risk.message;
+        events::warn!(%server, version = %reported, "{message}");
     }
     Ok(())
 }

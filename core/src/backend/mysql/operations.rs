@@ -6,13 +6,15 @@ use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
 use super::queue::{POLL_INTERVAL, Queue};
 use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
-use super::{pool, sessions, wire};
+use super::{checks, pool, sessions, wire};
 use crate::backend::capability::Capability;
+use crate::backend::checks::Verdict;
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
     ignore_server_error,
 };
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
+use crate::net::risks::Check;
 use sha1_smol::Sha1;
 use std::sync::Arc;
 use std::time::Duration;
@@ -196,6 +198,7 @@ impl MySql {
 impl DatabaseSession for MySql {
     const CAPABILITIES: &[Capability] = &[];
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
+    const CHECKS: &[Check] = &[Check::Persistence, Check::Replication, Check::Fifo, Check::Connections];
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(MySql, Driver)> {
         let is_idle = sessions::nothing_to_stop(database.client());
@@ -236,6 +239,10 @@ impl DatabaseSession for MySql {
         // MariaDB shows the hash of a native password, which reveals whether ours is still right.
         let password = Sha1::from(self.database.login().password.unwrap_or_default()).digest().bytes();
         Ok(!account_has(&Sha1::from(password).digest().to_string().to_uppercase()))
+    }
+
+    async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
+        checks::examine(&self.pool, self.database.client()).await.map(Vec::from)
     }
 
     async fn close(&self) {

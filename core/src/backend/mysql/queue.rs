@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// At most this many waiters of a client have a connection. By default, a server allows 151 in total.
-const MAX_CONNECTIONS: usize = 8;
+pub(super) const MAX_CONNECTIONS: usize = 8;
 /// The polling interval of a lock whose waiters have no connection, and of the waiters on a server without `GET_LOCK`.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The first waiter's polling interval is a tenth of the time that it has been first, within these bounds.

@@ -1,5 +1,6 @@
 //! The PostgreSQL backend.
 
+mod checks;
 mod connection;
 mod operations;
 mod schema;

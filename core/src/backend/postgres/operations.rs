@@ -5,13 +5,15 @@
 //! connection listens for notifications, and holds an advisory lock to show that it is alive.
 
 use super::connection::{Connection, column, unsigned};
-use super::schema;
+use super::{checks, schema};
+use crate::backend::checks::{Facts, Verdict};
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
     demand,
 };
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
+use crate::net::risks::Check;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -94,6 +96,8 @@ impl PostgreSql {
 
 impl DatabaseSession for PostgreSql {
     const HAS_DURABLE_RELEASES: bool = false;
+    const CHECKS: &[Check] = &[Check::Persistence, Check::Replication, Check::Connections];
+    const TESTS_NOTIFICATIONS: bool = true;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(PostgreSql, Driver)> {
         let (connection, driver) = Connection::open(database, node).await?;
@@ -129,6 +133,11 @@ impl DatabaseSession for PostgreSql {
             id
         };
         self.database.backoff(node).attempt_optional(identify).await
+    }
+
+    async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
+        let rows = self.connection.query(checks::FACTS, &[]).await?;
+        Ok(checks::judge(&Facts(Ok(column(rows.first(), 0)?))).into())
     }
 
     async fn close(&self) {

@@ -1,8 +1,10 @@
 //! Reads INFO on a new connection: whether the server is the same as before, how long it has had all its data, and whether it may
 //! evict locks. A client that may not run INFO, or gets no useful reply, continues without this.
 
+use super::checks;
 use super::connection::proxy;
 use super::errors::send_command;
+use crate::backend::checks::Facts;
 use crate::error::backend::BackendError;
 use futures_util::future::try_join_all;
 use redis::Value;
@@ -147,12 +149,9 @@ pub(crate) fn into_string(value: Value) -> String {
 }
 
 fn parse(reply: &str) -> Info {
-    let field = |name: &str| {
-        let value = reply.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        value.unwrap_or_default().trim().to_owned()
-    };
+    let facts = Facts(Ok(reply.to_owned()));
+    let field = |name| facts.text(name).unwrap_or_default();
     let uptime = field("uptime_in_seconds").parse().unwrap_or(0_u64);
-    let evicts = Some(field("maxmemory_policy")).filter(|policy| !["", "noeviction"].contains(&policy.as_str()));
     Info {
         run_id: field("run_id"),
         replication_id: field("master_replid"),
@@ -160,7 +159,7 @@ fn parse(reply: &str) -> Info {
         is_cluster: reply.contains("_mode:cluster"),
         role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
         uptime: Duration::from_secs(uptime.saturating_sub(1)),
-        eviction_policy: evicts.filter(|_| field("maxmemory") != "0"),
+        eviction_policy: matches!(checks::eviction(&facts), Ok((Some(_), _))).then(|| field("maxmemory_policy")),
     }
 }
 

@@ -3,6 +3,7 @@
 //! `operations` turns a request into a script call, a `link` (a `server` or a `cluster`) delivers it, and `decode` types the reply.
 
 mod atomic;
+mod checks;
 mod cluster;
 mod connection;
 mod decode;

@@ -122,7 +122,7 @@ async fn resume_session<'a>(
     Ok((stream, started.ok_or_else(|| BackendError::not_sent(NOT_SERVING))?, None))
 }
 
-async fn open(database: &Database, node: Node) -> DbResult<Stream> {
+pub(super) async fn open(database: &Database, node: Node) -> DbResult<Stream> {
     let stream = database.open_stream(node).await?;
     if database.tls_mode(node) == TlsMode::Disable {
         return Ok(stream);

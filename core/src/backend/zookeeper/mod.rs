@@ -12,6 +12,7 @@
 mod acquire;
 mod connection;
 mod errors;
+mod examine;
 mod fences;
 mod holders;
 mod layout;

@@ -1,13 +1,17 @@
 //! Implements [`DatabaseSession`] for ZooKeeper.
 
+use super::examine::examine_member;
 use super::layout::key_of;
 use super::login::log_in;
 use super::session::{ClientState, Session};
 use crate::backend::capability::Capability;
+use crate::backend::checks::{Finding, Verdict};
 use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Node, Snapshot};
 use crate::backend::reply::AcquireReply;
+use crate::net::risks::Check;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
+use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +20,7 @@ const CLOCK_VALID_FOR: Duration = Duration::from_secs(60);
 impl DatabaseSession for Arc<Session> {
     const CAPABILITIES: &[Capability] = &[Capability::SharedLocks, Capability::ExactKeys];
     const HAS_EQUAL_NODES: bool = true;
+    const CHECKS: &[Check] = &[Check::Persistence];
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {
         let (session, connection) = database.endpoint.log_in(|login| log_in(database, node, login)).await?;
@@ -33,6 +38,14 @@ impl DatabaseSession for Arc<Session> {
     /// Only this client deletes its queue nodes while its session lasts. The session also protects its leases from a jump of the clock.
     fn needs_connection(database: &Database) -> bool {
         !database.state::<ClientState>().registry.is_empty()
+    }
+
+    async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
+        Ok(vec![(Check::Persistence, Err("ZooKeeper does not report whether it runs with forceSync=no".to_owned()))])
+    }
+
+    async fn examine_nodes(database: &Arc<Database>, nodes: Vec<Node>) -> Vec<Finding> {
+        join_all(nodes.into_iter().map(|node| examine_member(database, node)).collect::<Vec<_>>()).await.concat()
     }
 
     async fn close(&self) {

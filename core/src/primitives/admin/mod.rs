@@ -1,6 +1,7 @@
 //! Operations for monitoring and for operators.
 
 pub(crate) mod break_lock;
+pub(crate) mod doctor;
 pub(crate) mod inspect;
 pub(crate) mod listing;
 pub(crate) mod probe;

@@ -20,15 +20,7 @@ pub(crate) async fn probe(
     selected: Vec<bool>,
 ) -> Result<Vec<Option<Error>>> {
     let client = handle.state()?.clone();
-    let lock = |attempt| {
-        // Each name leaves a stored fence behind, so only concurrent probes use another than the first.
-        let number = if attempt == 0 { 0 } else { (client.rng.fraction() * 10_000.0) as u32 };
-        // The default is next to the registrations, which a user that is limited to some names needs too.
-        let name =
-            prefix.map_or_else(|| format!("client:{{ping-{number}}}"), |it| format!("{it}quorlock-ping-{number}"));
-        keys::for_lock(&name, &client.settings)
-    };
-    let locks = (0..ATTEMPTS).map(lock).collect::<Result<Vec<_>>>()?;
+    let locks = (0..ATTEMPTS).map(|attempt| test_lock(&client, prefix, attempt)).collect::<Result<Vec<_>>>()?;
     runtime::run_to_completion(Box::pin(async move {
         let (client, locks) = (&*client, &locks);
         let probes = selected.into_iter().enumerate().map(|(server, is_selected)| async move {
@@ -40,6 +32,14 @@ pub(crate) async fn probe(
         Ok(join_all(probes).await)
     }))
     .await
+}
+
+pub(super) fn test_lock(client: &ClientState, prefix: Option<&str>, attempt: usize) -> Result<keys::Keys> {
+    // Each name leaves a stored fence behind, so only concurrent probes use another than the first.
+    let number = if attempt == 0 { 0 } else { (client.rng.fraction() * 10_000.0) as u32 };
+    // The default is next to the registrations, which a user that is limited to some names needs too.
+    let name = prefix.map_or_else(|| format!("client:{{ping-{number}}}"), |it| format!("{it}quorlock-ping-{number}"));
+    keys::for_lock(&name, &client.settings)
 }
 
 async fn probe_server(client: &ClientState, backend: &dyn Backend, locks: &[keys::Keys]) -> Result<(), BackendError> {

@@ -3,8 +3,10 @@
 use super::redirects::is_slot_unavailable;
 use super::state::Inner;
 use super::table;
+use crate::backend::checks::Examination;
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::interface::Connection;
+use crate::backend::keys::Keys;
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
 use crate::backend::redis::{link::Link, reply::Reply, script::Call};
 use crate::backend::reply::{Pong, Response, Scanned};
@@ -129,6 +131,15 @@ impl Connection for Cluster {
     fn ping(&self, timeout: Duration) -> Response<Pong> {
         let inner = self.0.clone();
         Box::pin(async move { inner.ping(timeout).await })
+    }
+
+    /// Examines the nodes that a ping has discovered.
+    fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination> {
+        let nodes = join_all(self.0.nodes().iter().map(|node| node.server.examine(test_lock)));
+        Box::pin(async move {
+            let findings = nodes.await.into_iter().flat_map(|node| node.findings).collect();
+            Examination { findings, ..Examination::default() }
+        })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {

@@ -3,7 +3,8 @@
 use super::connector::{Connected, Connection, Connector};
 use super::hosts::Hosts;
 use super::primary::Destination;
-use crate::backend::redis::sentinel::Sentinels;
+use crate::backend::checks::Verdict;
+use crate::backend::redis::sentinel::{self, Sentinels};
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
 
@@ -55,6 +56,12 @@ impl Route {
     pub(crate) async fn sentinel_destination(&self) -> Result<Destination, BackendError> {
         let Location::Sentinel { name, sentinels } = &self.address.location else { return Ok(Destination::Current) };
         self.sentinels.destination(&self.connector, name, self.hosts.connectors(&self.connector, sentinels)).await
+    }
+
+    /// See [`sentinel::examine`]. Returns `None` if the URL has no sentinels.
+    pub(crate) async fn examine_sentinels(&self) -> Option<(Verdict, u32)> {
+        let Location::Sentinel { name, sentinels } = &self.address.location else { return None };
+        Some(sentinel::examine(name, self.hosts.connectors(&self.connector, sentinels)).await)
     }
 
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.

@@ -16,3 +16,4 @@ mod transcript;
 pub(super) use connect_error::closed_by_server;
 pub(super) use connector::{Connected, Connector, HANDSHAKE_TIMEOUT, OnMessage};
 pub(super) use hosts::Hosts;
+pub(super) use pushes::PROBE;

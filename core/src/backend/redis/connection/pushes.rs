@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
 /// The payload of the probe message.
-pub(super) const PROBE: &str = "probe";
+pub(crate) const PROBE: &str = "probe";
 /// Why a server that sends arrays cannot wake waiters.
 pub(super) const SENDS_ARRAYS: &str =
     "it sends pub/sub messages as plain arrays instead of RESP3 pushes, as Kvrocks does";

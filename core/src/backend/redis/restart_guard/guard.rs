@@ -3,12 +3,14 @@
 use super::age::Age;
 use super::members::{Identity, Members};
 use super::roster::{self, Roster};
+use crate::backend::redis::checks::{EVICTS, Protection};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
-use crate::net::{risks::Risks, tcp, url::Address};
+use crate::net::risks::{Check, Risk, Risks};
+use crate::net::{tcp, url::Address};
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::events;
@@ -23,10 +25,16 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const IN_GRACE_PERIOD: &str = "grace period after a restart or failover: previous holders restore their locks first";
-const LACKS_INFO: &str = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
-const EVICTS: &str = "the server may evict locks when it runs out of memory: set maxmemory-policy to noeviction";
-const CANNOT_RECORD_PROMOTION: &str =
-    "cannot record when the server was promoted: the restart guard starts again on each connection";
+const LACKS_INFO: Risk = Risk::new(
+    Check::RestartDetection,
+    "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO",
+    "allow INFO",
+);
+const CANNOT_RECORD_PROMOTION: Risk = Risk::new(
+    Check::RestartDetection,
+    "cannot record when the server was promoted: the restart guard starts again on each connection",
+    "allow all keys under the key prefix",
+);
 /// The timeout for recording a promotion, and the delay after a failed roster update.
 const BOOKKEEPING_TIME: Duration = Duration::from_secs(1);
 
@@ -35,8 +43,8 @@ pub(crate) struct RestartGuard {
     /// The server's index among the client's servers.
     index: usize,
     members: Arc<Members>,
-    /// Whether grants wait for replicas. That uses other connections, which must lead to the same server.
-    confirms_replicas: bool,
+    /// How many replicas a grant waits for. That uses other connections, which must lead to the same server.
+    confirm_replicas: u32,
     prefix: String,
     restarted_at: AtomicU64,
     grace: Mutex<Grace>,
@@ -76,7 +84,7 @@ impl RestartGuard {
         RestartGuard {
             index,
             members,
-            confirms_replicas: settings.confirm_replicas > 0,
+            confirm_replicas: settings.confirm_replicas,
             prefix: settings.prefix.clone(),
             restarted_at: AtomicU64::new(0),
             grace: Mutex::new(Grace::Since(Moment(0))),
@@ -160,7 +168,7 @@ impl RestartGuard {
     /// Whether the server must be identified before a new connection is used. Otherwise the first request does not wait for that.
     pub(crate) fn must_identify_first(&self) -> bool {
         self.members.guarded
-            || self.confirms_replicas
+            || self.confirm_replicas > 0
             || self.members.is_quorum()
             || self.restarted_at().0 != 0
             || self.members.was_identified(self.index)
@@ -244,8 +252,9 @@ impl RestartGuard {
     fn validate(&self, info: &Info, server: &str) -> Result<(), BackendError> {
         self.risks.remove(server, LACKS_INFO);
         match &info.eviction_policy {
-            Some(policy) if self.risks.add(server, EVICTS) => {
-                events::warn!(server, maxmemory_policy = policy, "{EVICTS}")
+            Some(policy) if self.risks.add(server, EVICTS, policy) => {
+                let message = EVICTS.message;
+                events::warn!(server, maxmemory_policy = policy, "{message}")
             }
             Some(_) => {}
             None => self.risks.remove(server, EVICTS),
@@ -267,9 +276,9 @@ impl RestartGuard {
     }
 
     /// Warns about a permanent error that weakens the guard.
-    fn warn_degraded(&self, error: &BackendError, message: &'static str, server: &str) {
+    fn warn_degraded(&self, error: &BackendError, risk: Risk, server: &str) {
         if error.permanent {
-            self.risks.warn(server, message, &error.cause);
+            self.risks.warn(server, risk, &error.cause);
         }
     }
 
@@ -384,6 +393,11 @@ impl RestartGuard {
     /// See [`Members::vote`].
     pub(crate) fn vote(&self, sent: Moment) -> Vote {
         self.members.vote(self.index, sent)
+    }
+
+    /// The guard protects only a server that it has identified.
+    pub(in crate::backend::redis) fn protection(&self, is_identified: bool) -> Protection {
+        Protection { is_guarded: self.members.guarded && is_identified, confirm_replicas: self.confirm_replicas }
     }
 
     /// How much longer the server is young.

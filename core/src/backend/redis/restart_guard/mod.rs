@@ -14,4 +14,4 @@ mod quorum_clock;
 mod roster;
 
 pub(crate) use guard::{Identification, RestartGuard};
-pub(crate) use members::{CHANGED_URL, Members};
+pub(crate) use members::{CHANGED_URL, Members, SAME_SERVER};

@@ -9,13 +9,17 @@ use super::age::Age;
 use crate::backend::redis::errors::send_command;
 use crate::backend::redis::info;
 use crate::error::backend::BackendError;
+use crate::net::risks::{Check, Risk};
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
 
 /// The warning for a server that refuses to store a roster.
-pub(super) const UNAVAILABLE: &str =
-    "cannot store the quorum's member list on the server: a new client may not notice that another server was replaced";
+pub(super) const UNAVAILABLE: Risk = Risk::new(
+    Check::RestartDetection,
+    "cannot store the quorum's member list on the server: a new client may not notice that another server was replaced",
+    "allow all keys under the key prefix",
+);
 
 const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An unchanged roster is written again at this age, so that it does not expire.

@@ -9,6 +9,7 @@ use crate::backend::redis::{
     info,
 };
 use crate::error::backend::BackendError;
+use crate::net::risks::{Check, Risk};
 use crate::runtime::sync::Locked;
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
@@ -16,8 +17,11 @@ use tokio::time::{sleep, timeout};
 
 /// How often the replicas are counted.
 const INTERVAL: Duration = Duration::from_secs(5);
-const UNREACHABLE: &str =
-    "cannot reach the sentinels: a failover may go unnoticed, so locks are refused if the primary loses a replica";
+const UNREACHABLE: Risk = Risk::new(
+    Check::Sentinels,
+    "cannot reach the sentinels: a failover may go unnoticed, so locks are refused if the primary loses a replica",
+    "start the sentinels, or correct the URL",
+);
 
 impl Sentinels {
     /// Counts the primary's replicas while the sentinels answer, and warns while they do not. Runs for as long as the connection is in use.

@@ -6,6 +6,7 @@ use super::tally;
 use crate::backend::redis::connection::primary::{Destination, ServerId};
 use crate::backend::redis::connection::{Connected, Connector, Hosts};
 use crate::error::backend::BackendError;
+use crate::net::risks::{Check, Risk};
 use crate::net::url::{Address, Location};
 use crate::runtime::{events, sync::Locked};
 use futures_util::StreamExt;
@@ -22,7 +23,11 @@ const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
 const OTHER_SENTINELS_TIMEOUT: Duration = Duration::from_millis(500);
 
-const LACKS_DETAILS: &str = "cannot detect a recent failover: a client that starts during one relies on the primary's own record; allow SENTINEL MASTER";
+const LACKS_DETAILS: Risk = Risk::new(
+    Check::RestartDetection,
+    "cannot detect a recent failover: a client that starts during one relies on the primary's own record; allow SENTINEL MASTER",
+    "allow SENTINEL MASTER",
+);
 
 /// The known sentinels of one URL.
 #[derive(Default)]
@@ -41,8 +46,9 @@ impl Sentinels {
         let mut watch = Watch::new(name, self.0.clone());
         let is_first = self.0.locked().chosen().is_none();
         let location = watch.primary().await?;
-        if self.0.locked().lacks_details() && url.risks.add(name, LACKS_DETAILS) {
-            events::warn!(primary = name, "{LACKS_DETAILS}");
+        if self.0.locked().lacks_details() && url.risks.add(name, LACKS_DETAILS, "the sentinels report no epoch") {
+            let message = LACKS_DETAILS.message;
+            events::warn!(primary = name, "{message}");
         }
         if is_first {
             let _ = timeout(OTHER_SENTINELS_TIMEOUT, watch.confirm_grace_period()).await;

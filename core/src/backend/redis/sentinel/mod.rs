@@ -9,11 +9,13 @@
 
 mod blindness;
 mod discovery;
+mod examine;
 mod roster;
 mod session;
 mod tally;
 
 pub(super) use blindness::check_replicas;
 pub(super) use discovery::Sentinels;
+pub(super) use examine::examine;
 pub(super) use roster::RESTORE_TIME;
 pub(super) use session::{detect_sentinel, not_a_data_server};

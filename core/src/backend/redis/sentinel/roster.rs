@@ -180,7 +180,7 @@ impl Roster {
         let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.connector, connector)) else {
             return;
         };
-        member.answer = Some(answer.and_then(|Report { primary, named_for, has_replica, id, peers }| {
+        member.answer = Some(answer.and_then(|Report { primary, named_for, has_replica, id, peers, .. }| {
             // An announced address may lead to another deployment, whose primary has the same name.
             if !member.in_url && id != member.id {
                 return Err(BackendError::refused("it is not the sentinel that the others announce at this address"));

@@ -27,6 +27,8 @@ pub(super) struct Report {
     pub has_replica: bool,
     /// Its own ID, if it reports one.
     pub id: Option<String>,
+    /// How many other sentinels it knows, if it reports that.
+    pub peer_count: Option<usize>,
     /// The other sentinels that watch the primary, if they were listed this time.
     pub peers: Option<Vec<Peer>>,
 }
@@ -123,6 +125,7 @@ impl Session {
         }
 
         let count = field(&details, "num-other-sentinels");
+        let peer_count = count.as_ref().and_then(|count| count.parse().ok());
         let is_current = |(at, counted): &(Instant, _)| at.elapsed() < LIST_PEERS_EVERY && *counted == count;
         let mut peers = None;
         if !open.listed.as_ref().is_some_and(is_current) {
@@ -136,7 +139,7 @@ impl Session {
         let named_for = location.as_ref().and_then(|location| self.named_for(location, &details));
         let primary = location.map(|location| Primary { location, epoch });
         let has_replica = field(&details, "num-slaves").is_some_and(|count| count != "0");
-        Ok(Report { primary, named_for, has_replica, id: open.id.clone(), peers })
+        Ok(Report { primary, named_for, has_replica, id: open.id.clone(), peer_count, peers })
     }
 
     /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.

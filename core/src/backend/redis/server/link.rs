@@ -1,7 +1,9 @@
 //! [`Server`], the handle to one Redis server.
 
 use super::state::Inner;
+use crate::backend::checks::Examination;
 use crate::backend::interface::Connection;
+use crate::backend::keys::Keys;
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
 use crate::backend::redis::info::RunId;
 use crate::backend::redis::sentinel::RESTORE_TIME;
@@ -138,6 +140,11 @@ impl Connection for Server {
     fn ping(&self, timeout: Duration) -> Response<Pong> {
         let inner = self.0.start().clone();
         Box::pin(async move { inner.ping(timeout).await })
+    }
+
+    fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination> {
+        let (inner, queue) = (self.0.start().clone(), test_lock.queue().to_owned());
+        Box::pin(async move { inner.examine(&queue).await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {

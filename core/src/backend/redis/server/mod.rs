@@ -12,6 +12,7 @@
 
 mod delivery;
 mod demotion;
+mod examine;
 mod link;
 mod ordering;
 mod reauth;

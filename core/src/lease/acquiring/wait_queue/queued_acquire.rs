@@ -1,6 +1,7 @@
 //! A waiter's state across all servers, and how its wait ends: in a lease, an error or a rollback.
 
 use super::entry::{QueueEntry, Request, State};
+use crate::backend::checks::POLLS;
 use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::{keys::Keys, token, vote::Vote};
@@ -209,11 +210,8 @@ impl<'a> QueuedAcquire<'a> {
         }
         for (entry, backend) in self.entries.iter().zip(&self.client.backends) {
             if let SubscriptionState::Refused(cause) = entry.subscription.state() {
-                events::warn!(
-                    server = backend.address(),
-                    cause,
-                    "cannot subscribe to notifications: waiters fall back to polling at least every 0.5 s, and are not served in FIFO order"
-                );
+                let message = POLLS.message;
+                events::warn!(server = backend.address(), cause, "{message}");
                 return;
             }
         }

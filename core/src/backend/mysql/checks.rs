@@ -1,0 +1,168 @@
+//! Reads and judges the settings of a MySQL or MariaDB server.
+
+use super::pool::{self, Pool};
+use super::queue;
+use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
+use crate::backend::database::{DbResult, ignore_server_error};
+use crate::net::risks::{Check, Risk};
+use std::sync::Arc;
+
+/// Each returns names and values, and needs no privilege. The session's `max_user_connections` includes the account's own limit.
+const QUERIES: [&str; 3] = [
+    "SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on', 'max_connections', \
+     'max_user_connections', 'group_replication_group_name', 'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', \
+     'rpl_semi_sync_master_wait_for_slave_count', 'rpl_semi_sync_source_wait_for_replica_count', 'rpl_semi_sync_master_wait_no_slave', \
+     'rpl_semi_sync_source_wait_no_replica')",
+    "SHOW GLOBAL STATUS WHERE Variable_name IN ('Threads_connected', 'Slaves_connected', 'Rpl_semi_sync_master_status', \
+     'Rpl_semi_sync_source_status')",
+    "SELECT 'user_sessions', COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1)",
+];
+/// After its timeout, semisynchronous replication becomes asynchronous. A failover is over long before this.
+const MIN_SEMISYNC_TIMEOUT_MS: u64 = 3_600_000;
+
+const FORGETS: Risk = Risk::new(
+    Check::Persistence,
+    "a crash or a power failure can lose a held lock, which admits a second holder",
+    "set innodb_flush_log_at_trx_commit = 1, and with a binary log, sync_binlog = 1",
+);
+const FAILOVER_LOSES: Risk = Risk::new(
+    Check::Replication,
+    "a failover can promote a replica that lacks a lock, which admits a second holder",
+    "enable semisynchronous replication, with a timeout of at least an hour (rpl_semi_sync_master_timeout)",
+);
+const POLLS: Risk =
+    Risk::new(Check::Fifo, "waiters poll, and are not served in FIFO order", "use a server on which GET_LOCK works");
+
+pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<[(Check, Verdict); 4]> {
+    let mut text = String::new();
+    for query in QUERIES {
+        for row in ignore_server_error(pool.rows(query).await)? {
+            // MySQL 8 has renamed these.
+            let name = row.get::<String>(0)?.replace("_source", "_master").replace("_replica_", "_slave_");
+            text += &format!("{}:{}\n", name.replace("no_replica", "no_slave"), row.get::<String>(1)?);
+        }
+    }
+    // Only MariaDB has that counter. MySQL's list needs the privilege REPLICATION SLAVE.
+    for query in ["SHOW REPLICAS", "SHOW SLAVE HOSTS"] {
+        if !text.contains("Slaves_connected")
+            && let Some(replicas) = ignore_server_error(pool.rows(query).await.map(Some))?
+        {
+            text += &format!("Slaves_connected:{}\n", replicas.len());
+        }
+    }
+    let facts = Facts(Ok(text));
+    let fifo = match pool.rows(&format!("SELECT GET_LOCK('{client}', 0), RELEASE_LOCK('{client}')")).await {
+        Err(error) if error.code.is_empty() => return Err(error),
+        Err(error) => risk_if(true, POLLS, error.cause),
+        Ok(_) if is_galera(&facts) => risk_if(true, POLLS, "Galera does not replicate GET_LOCK"),
+        Ok(_) => ok("waiters queue with GET_LOCK"),
+    };
+    Ok([
+        (Check::Persistence, persistence(&facts)),
+        (Check::Replication, replication(&facts)),
+        (Check::Fifo, fifo),
+        (Check::Connections, connections(&facts)),
+    ])
+}
+
+fn is_galera(facts: &Facts) -> bool {
+    facts.text("wsrep_on").is_ok_and(|value| value == "ON")
+}
+
+fn persistence(facts: &Facts) -> Verdict {
+    let flush: u8 = facts.get("innodb_flush_log_at_trx_commit")?;
+    // MariaDB's 3 flushes at least as often as 1.
+    let is_flushed = matches!(flush, 1 | 3);
+    // Crash recovery rolls back a transaction that the binary log lacks.
+    if is_flushed && facts.text("log_bin")? == "ON" && facts.get::<u64>("sync_binlog")? != 1 {
+        return risk_if(true, FORGETS, "sync_binlog is not 1");
+    }
+    risk_if(!is_flushed, FORGETS, format!("innodb_flush_log_at_trx_commit is {flush}"))
+}
+
+fn replication(facts: &Facts) -> Verdict {
+    if is_galera(facts) {
+        return ok("Galera replicates each write before it commits");
+    }
+    if facts.text("log_bin")? != "ON" {
+        return ok("there is no binary log, and so no replica");
+    }
+    if facts.text("group_replication_group_name").is_ok_and(|name| !name.is_empty()) {
+        return Err("Group Replication is not examined".to_owned());
+    }
+    let replicas: u32 =
+        facts.get("Slaves_connected").map_err(|_| "cannot list the replicas: grant REPLICATION SLAVE")?;
+    if replicas == 0 {
+        return ok("no replica is connected");
+    }
+    if facts.text("Rpl_semi_sync_master_status").unwrap_or_default() != "ON" {
+        return risk_if(true, FAILOVER_LOSES, "replication is asynchronous");
+    }
+    let timeout: u64 = facts.get("rpl_semi_sync_master_timeout")?;
+    if timeout < MIN_SEMISYNC_TIMEOUT_MS {
+        return risk_if(true, FAILOVER_LOSES, format!("replication becomes asynchronous after {timeout} ms"));
+    }
+    if facts.text("rpl_semi_sync_master_wait_no_slave")? != "ON" {
+        return risk_if(
+            true,
+            FAILOVER_LOSES,
+            "rpl_semi_sync_master_wait_no_slave is OFF, so the timeout does not apply",
+        );
+    }
+    match facts.get("rpl_semi_sync_master_wait_for_slave_count").unwrap_or(1) {
+        required if required < replicas => {
+            Err(format!("{required} of {replicas} replicas must confirm a lock: a failover must promote one that has"))
+        }
+        _ => ok("replication is semisynchronous"),
+    }
+}
+
+fn connections(facts: &Facts) -> Verdict {
+    let limits = [
+        ("max_connections", facts.get("max_connections")?, facts.get("Threads_connected")?),
+        ("max_user_connections", facts.get("max_user_connections")?, facts.get("user_sessions")?),
+    ];
+    checks::connections(&limits, (pool::MAX_CONNECTIONS + queue::MAX_CONNECTIONS) as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::checks::tests::{facts, status};
+
+    #[test]
+    fn both_logs_must_be_flushed() {
+        for (flush, rest, expected) in [
+            (1, "log_bin:OFF sync_binlog:0", "ok"),
+            (1, "log_bin:ON sync_binlog:1", "ok"),
+            (1, "log_bin:ON sync_binlog:100", "risk"),
+            (2, "log_bin:OFF", "risk"),
+            (1, "", "unknown"),
+        ] {
+            let facts = facts(&format!("innodb_flush_log_at_trx_commit:{flush} {rest}"));
+            assert_eq!(status(persistence(&facts)), expected, "{flush} {rest}");
+        }
+    }
+
+    #[test]
+    fn replication_must_not_fall_back_to_asynchronous() {
+        let sound = "log_bin:ON Slaves_connected:1 Rpl_semi_sync_master_status:ON rpl_semi_sync_master_timeout:3600000 \
+                     rpl_semi_sync_master_wait_no_slave:ON";
+        // The first line with a name counts.
+        for (change, expected) in [
+            ("", "ok"),
+            ("Rpl_semi_sync_master_status:OFF", "risk"),
+            ("Rpl_semi_sync_master_status:OFF Slaves_connected:0", "ok"),
+            ("Rpl_semi_sync_master_status:OFF wsrep_on:ON", "ok"),
+            ("rpl_semi_sync_master_timeout:10000", "risk"),
+            ("rpl_semi_sync_master_wait_no_slave:OFF", "risk"),
+            ("Slaves_connected:2", "unknown"),
+            ("Slaves_connected:2 rpl_semi_sync_master_wait_for_slave_count:2", "ok"),
+            ("group_replication_group_name:a", "unknown"),
+        ] {
+            assert_eq!(status(replication(&facts(&format!("{change} {sound}")))), expected, "{change}");
+        }
+        assert_eq!(status(replication(&facts("log_bin:ON"))), "unknown");
+        assert_eq!(status(replication(&facts("log_bin:OFF"))), "ok");
+    }
+}

@@ -1,0 +1,171 @@
+//! Collects the findings of `quorlock doctor`: those of a ping and its test lock, of each backend's examination, and the risks that the
+//! client has noticed by itself.
+
+use super::probe;
+use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, UNREACHABLE, Verdict, ok, risk_if};
+use crate::backend::interface::Backend;
+use crate::error::Result;
+use crate::lease::client_handle::ClientHandle;
+use crate::net::adaptive_timeout::{REQUEST_ROUND_TRIPS, SINGLE_SERVER_TIMEOUT};
+use crate::net::risks::{Check, Risk};
+use crate::runtime;
+use futures_util::future::join_all;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// The shortest of this many round trips counts, because a busy machine delays single ones.
+const PINGS: usize = 3;
+
+const CANNOT_GRANT: Risk = Risk::new(
+    Check::TestLock,
+    "the server grants no locks",
+    "remove that cause; if this user may lock only some names, pass --prefix",
+);
+const SHARED_HOST: Risk = Risk::new(
+    Check::Independence,
+    "one machine's failure restarts several servers of the quorum, which can lose a held lock",
+    "run each server on a machine of its own",
+);
+const TOO_SLOW: Risk = Risk::new(
+    Check::Latency,
+    "requests can time out, and leases can expire before they are renewed",
+    "raise server_timeout or the TTL, or use a closer server",
+);
+
+/// What `ping` has found out about one server.
+pub(crate) struct Probed {
+    pub round_trip: Result<Duration, String>,
+    pub grant_error: Option<String>,
+}
+
+/// Examines all servers concurrently. `ttl` and `timeout` are those of the programs that use them.
+pub(crate) async fn diagnose(
+    handle: &ClientHandle,
+    probed: Vec<Probed>,
+    prefix: Option<&str>,
+    ttl: Option<Duration>,
+    timeout: Option<Duration>,
+) -> Result<Vec<Finding>> {
+    let client = handle.state()?.clone();
+    let test_lock = probe::test_lock(&client, prefix, 0)?;
+    let ttl = client.settings.reliable_ttl(ttl.unwrap_or(client.settings.ttl()), Duration::ZERO);
+    let timeout = timeout.unwrap_or(SINGLE_SERVER_TIMEOUT);
+    runtime::run(Box::pin(async move {
+        let examinations = client.backends.iter().zip(probed).map(|(backend, probed)| {
+            let examination = backend.connection().examine(&test_lock);
+            examine(&**backend, examination, probed, (ttl, timeout))
+        });
+        let all = join_all(examinations.collect::<Vec<_>>()).await;
+        let mut findings = Vec::new();
+        for (index, backend) in client.backends.iter().enumerate() {
+            let mut own = all[index].findings.clone();
+            if all.len() > 1 {
+                let address = |other: usize| client.backends[other].address();
+                own.push(Finding::new(Check::Independence, backend.address(), independence(&all, index, address)));
+            }
+            let mut noticed = Vec::new();
+            for (risk, servers) in backend.connection().traffic().risks.all() {
+                let finding = |(server, cause)| Finding::new(risk.check, server, risk_if(true, risk, cause));
+                noticed.extend(servers.into_iter().map(finding));
+            }
+            findings.extend(merge(own, noticed));
+        }
+        findings.sort_by_key(|finding| finding.check);
+        Ok(findings)
+    }))
+    .await
+}
+
+async fn examine(
+    backend: &dyn Backend,
+    examination: impl Future<Output = Examination>,
+    Probed { mut round_trip, grant_error }: Probed,
+    (ttl, timeout): (Duration, Duration),
+) -> Examination {
+    let mut examination = examination.await;
+    let reachable = round_trip.as_ref().map_or_else(|cause| risk_if(true, UNREACHABLE, cause), |_| ok("answers"));
+    let test_lock = round_trip.clone().and_then(|_| {
+        grant_error.map_or_else(|| ok("acquired, renewed and released"), |cause| risk_if(true, CANNOT_GRANT, cause))
+    });
+    for _ in 1..PINGS {
+        let Ok(shortest) = round_trip else { break };
+        let pong = backend.connection().ping(STEP_TIMEOUT).await;
+        round_trip = pong.map(|pong| pong.round_trip.min(shortest)).map_err(|error| error.cause);
+    }
+    let latency = round_trip.and_then(|round_trip| latency(round_trip, ttl, timeout));
+    let verdicts = [(Check::Reachable, reachable), (Check::TestLock, test_lock), (Check::Latency, latency)];
+    examination.findings.extend(Finding::all(backend.address(), verdicts));
+    examination
+}
+
+/// A lease is renewed after a third of its TTL, and a renewal that fails must leave time for another.
+fn latency(round_trip: Duration, ttl: Duration, timeout: Duration) -> Verdict {
+    let detail = format!(
+        "a round trip takes {:.1} ms, for a timeout of {timeout:?} and a TTL of {ttl:?}",
+        round_trip.as_secs_f64() * 1e3
+    );
+    risk_if(round_trip * REQUEST_ROUND_TRIPS > timeout.min(ttl / 3), TOO_SLOW, detail)
+}
+
+/// Judges whether the member at `index` has a host and a server of its own.
+fn independence<'a>(all: &[Examination], index: usize, address: impl Fn(usize) -> &'a str) -> Verdict {
+    let is_same = |a: &IpAddr, b: &IpAddr| a == b || (a.is_loopback() && b.is_loopback());
+    let shares_host = |other: &usize| all[*other].host.iter().any(|a| all[index].host.iter().any(|b| is_same(a, b)));
+    if let Some(other) = (0..all.len()).filter(|other| *other != index).find(shares_host) {
+        return risk_if(true, SHARED_HOST, format!("on the same host as {}", address(other)));
+    }
+    // The restart guard refuses a server that another URL has reached, but only if it can identify it.
+    let is_identified = all[index].findings.iter().any(|it| it.check == Check::RestartDetection && it.is_known);
+    if all[index].host.is_empty() || !is_identified {
+        return Err("the server's address or run ID is unknown".to_owned());
+    }
+    ok("no other URL has its address or run ID")
+}
+
+/// Adds the risks that only the client has `noticed` to the findings about one URL. A check is ok only if it is ok on all its servers.
+fn merge(mut findings: Vec<Finding>, mut noticed: Vec<Finding>) -> Vec<Finding> {
+    noticed.retain(|it| findings.iter().all(|found| found.risk != it.risk));
+    findings.retain(|found| found.risk.is_some() || noticed.iter().all(|it| it.check != found.check));
+    findings.extend(noticed);
+    let is_ok = |finding: &Finding| finding.is_known && finding.risk.is_none();
+    let not_ok: Vec<_> = findings.iter().filter(|it| !is_ok(it)).map(|it| it.check).collect();
+    findings.retain(|it| !is_ok(it) || !not_ok.contains(&it.check));
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::checks::tests::status;
+
+    #[test]
+    fn four_round_trips_must_fit_the_timeout_and_a_third_of_the_ttl() {
+        for (ms, expected) in [
+            ([250, 30_000, 1000], "ok"),
+            ([251, 30_000, 1000], "risk"),
+            ([100, 1200, 1000], "ok"),
+            ([101, 1200, 1000], "risk"),
+        ] {
+            let [round_trip, ttl, timeout] = ms.map(Duration::from_millis);
+            assert_eq!(status(latency(round_trip, ttl, timeout)), expected, "{ms:?}");
+        }
+    }
+
+    #[test]
+    fn members_that_share_an_address_or_are_all_local_share_a_host() {
+        let member = |host: &str, identified: Verdict| Examination {
+            findings: Finding::all("a", [(Check::RestartDetection, identified)]),
+            host: host.split_whitespace().map(|ip| ip.parse().unwrap()).collect(),
+        };
+        for (own, identified, other, expected) in [
+            ("10.0.0.1", ok(""), "10.0.0.2", "ok"),
+            ("10.0.0.1 10.0.0.2", ok(""), "10.0.0.2", "risk"),
+            ("127.0.0.2", ok(""), "::1", "risk"),
+            ("", ok(""), "10.0.0.2", "unknown"),
+            ("10.0.0.1", Err(String::new()), "10.0.0.2", "unknown"),
+        ] {
+            let all = [member(own, identified), member(other, ok(""))];
+            assert_eq!(status(independence(&all, 0, |_| "b")), expected, "{own} {other}");
+        }
+    }
+}
