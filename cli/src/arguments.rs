@@ -7,6 +7,7 @@ use crate::schedule::ScheduleArguments;
 use crate::settings::{ServerFlags, may_be_secret};
 use crate::ticks::TicksArguments;
 use crate::time::{count, time, ttl};
+use clap::builder::PossibleValuesParser;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
@@ -49,6 +50,15 @@ const PING: &str = "Examples:
   quorlock ping --unguarded --wait 5m     wait until the next server may be restarted
 
 Exit status: 0 if the check passes, 69 if it fails, 64 for invalid arguments";
+
+const DOCTOR: &str = "Examples:
+  quorlock doctor --url redis://localhost
+  quorlock doctor --confirm-replicas 1 --ttl 5s      with the options of your programs
+  quorlock doctor --accept persistence,fifo          in a deploy script
+
+Each check is ok, a risk, or unknown. It changes no setting, and takes only a test lock.
+
+Exit status: 0 if no risk was found, 1 for a risk that is not accepted, 69 if no lock can be granted, 64 for invalid arguments";
 
 /// Run commands under a distributed lock, and inspect the locks of your programs
 #[derive(Parser)]
@@ -96,6 +106,9 @@ pub(crate) enum Command {
     /// Take a test lock on each server, and fail unless a majority can grant locks
     #[command(after_help = PING)]
     Ping(PingArguments),
+    /// Check the servers for settings that can give a lock two holders, or lose it
+    #[command(after_help = DOCTOR)]
+    Doctor(DoctorArguments),
     /// Print a shell completion script
     #[command(after_help = "Example:\n  source <(quorlock completion bash)")]
     Completion {
@@ -137,6 +150,25 @@ pub(crate) struct PingArguments {
     /// How long to wait for the check to pass: a time such as 90s or 5m, or `forever`
     #[arg(long, short, default_value = "0s", value_parser = wait, value_name = "TIME", allow_hyphen_values = true)]
     pub wait: quorlock::Wait,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct DoctorArguments {
+    /// Do not fail for the risks of these checks
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(quorlock::bridge::Check::NAMES))]
+    pub accept: Vec<String>,
+    /// The shortest TTL that your programs use [default: 30s]
+    #[arg(long, value_parser = positive, value_name = "TIME", allow_hyphen_values = true)]
+    pub ttl: Option<Duration>,
+    /// The server_timeout of your programs [default: 1s]
+    #[arg(long, value_parser = positive, value_name = "TIME", allow_hyphen_values = true)]
+    pub server_timeout: Option<Duration>,
+    /// Start the test lock's name with this prefix, for a user that may lock only some names
+    #[arg(long)]
+    pub prefix: Option<String>,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -276,6 +308,10 @@ fn redact(message: String, arguments: &[OsString]) -> String {
 
 fn max_time(text: &str) -> Result<Duration, &'static str> {
     Some(time(text)?).filter(|time| !time.is_zero()).ok_or("must be greater than 0; omit the flag for no limit")
+}
+
+fn positive(text: &str) -> Result<Duration, &'static str> {
+    Some(time(text)?).filter(|time| !time.is_zero()).ok_or("must be greater than 0")
 }
 
 fn kill_after(text: &str) -> Result<Duration, &'static str> {

@@ -4,6 +4,7 @@ mod admin;
 mod arguments;
 #[cfg(windows)]
 mod console;
+mod doctor;
 mod escape;
 mod exit;
 #[cfg(unix)]
@@ -78,6 +79,8 @@ fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) 
             Command::Forget { name } => jobs::forget(&settings()?, &name),
             Command::Ticks(arguments) => ticks::ticks(&arguments, settings::is_quiet(&flags)?),
             Command::Ping(arguments) => ping::ping(&settings()?, &arguments),
+            // Its report has the client's warnings, so they are not printed too.
+            Command::Doctor(arguments) => doctor::doctor(&Settings::resolve(&flags)?, &arguments),
             Command::Completion { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut arguments::definition(), "quorlock", &mut script);

@@ -15,15 +15,14 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const GUARD_MARGIN: Duration = Duration::from_secs(2);
 
 pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
-    // Bare keys belong to the application, so the test lock uses one only under a prefix that the user has chosen.
-    let settings =
-        if settings.exact_keys() && arguments.prefix.is_none() { &settings.with_other_key_style() } else { settings };
+    let prefix = arguments.prefix.as_deref();
+    let settings = settings.for_test_lock(prefix);
     // The strict guard also covers a single URL, and rejects a server whose restarts it cannot detect.
     let client =
         if arguments.unguarded { settings.with_strict_guard(GUARD_MARGIN).client() } else { settings.client() }?;
     let (started, mut announced) = (Instant::now(), false);
     let (servers, obstacle) = loop {
-        let (servers, obstacle) = check(&client, arguments)?;
+        let (servers, obstacle) = check(&client, prefix, arguments.unguarded)?;
         let left = match arguments.wait {
             Wait::For(timeout) => timeout.saturating_sub(started.elapsed()),
             Wait::Forever => Duration::MAX,
@@ -47,11 +46,15 @@ pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
 }
 
 /// Pings the servers, and returns why the check fails, if it does.
-fn check(client: &Client, arguments: &PingArguments) -> quorlock::Result<(Vec<ProbedServer>, Option<String>)> {
+pub(crate) fn check(
+    client: &Client,
+    prefix: Option<&str>,
+    unguarded: bool,
+) -> quorlock::Result<(Vec<ProbedServer>, Option<String>)> {
     let ping = || block_on(bridge::ping(client, SERVER_TIMEOUT)).map(|servers| servers.into_iter().unzip());
     let (mut pinged, mut warnings): (Vec<_>, Vec<_>) = ping()?;
-    let grant_errors = block_on(probe(client, &pinged, arguments.prefix.as_deref()))?;
-    if arguments.unguarded && pinged.iter().all(|server| server.answer.is_ok()) {
+    let grant_errors = block_on(probe(client, &pinged, prefix))?;
+    if unguarded && pinged.iter().all(|server| server.answer.is_ok()) {
         // A server that answered later may have shown that an earlier one was replaced.
         (pinged, warnings) = ping()?;
     }
@@ -61,11 +64,8 @@ fn check(client: &Client, arguments: &PingArguments) -> quorlock::Result<(Vec<Pr
         .zip(warnings)
         .map(|((server, error), warnings)| (server, error, warnings))
         .collect();
-    let obstacle = if arguments.unguarded {
-        servers.iter().find_map(obstacle_to_restart)
-    } else {
-        obstacle_to_grant(client, &servers)
-    };
+    let obstacle =
+        if unguarded { servers.iter().find_map(obstacle_to_restart) } else { obstacle_to_grant(client, &servers) };
     Ok((servers, obstacle))
 }
 

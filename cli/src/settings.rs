@@ -156,6 +156,11 @@ impl Settings {
         other
     }
 
+    /// Bare keys belong to the application, so a test lock uses one only under a `prefix` that the user has chosen.
+    pub(crate) fn for_test_lock(&self, prefix: Option<&str>) -> Settings {
+        if self.exact_keys() && prefix.is_none() { self.with_other_key_style() } else { self.clone() }
+    }
+
     /// The same settings with `restart_guard` on, and a guard that lasts `margin` longer.
     pub(crate) fn with_strict_guard(&self, margin: Duration) -> Settings {
         let mut strict = self.clone();

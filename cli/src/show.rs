@@ -8,11 +8,11 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 const BOLD: u8 = 1;
-const RED: u8 = 31;
-const GREEN: u8 = 32;
-const YELLOW: u8 = 33;
+pub(crate) const RED: u8 = 31;
+pub(crate) const GREEN: u8 = 32;
+pub(crate) const YELLOW: u8 = 33;
 
-fn paint(colour: u8, text: &str) -> String {
+pub(crate) fn paint(colour: u8, text: &str) -> String {
     let variable = |name| std::env::var_os(name).unwrap_or_default();
     let wanted = std::io::stdout().is_terminal() && variable("NO_COLOR").is_empty() && variable("TERM") != "dumb";
     #[cfg(windows)]

@@ -1,0 +1,140 @@
+//! `quorlock doctor`: what can give a lock two holders, or lose it, on these servers.
+
+use crate::admin::print;
+use crate::arguments::DoctorArguments;
+use crate::exit::{self, Failure, Outcome};
+use crate::settings::Settings;
+use crate::show::{GREEN, RED, YELLOW, paint};
+use crate::{escape, ping};
+use quorlock::bridge::{Check, Finding, block_on, diagnose};
+use serde_json::{Value, json};
+
+/// How many servers, or different details, one entry names. The JSON has all.
+const MAX_LISTED: usize = 3;
+/// The indentation of an entry's further lines, which start below the name of its check.
+const INDENT: usize = 9;
+
+/// In the order of the report.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Status {
+    Risk,
+    Accepted,
+    Unknown,
+    Ok,
+}
+
+pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcome {
+    let prefix = arguments.prefix.as_deref();
+    let client = settings.for_test_lock(prefix).client()?;
+    let (servers, obstacle) = ping::check(&client, prefix, false)?;
+    let probed = servers.into_iter().map(|(server, grant_error, _)| (server, grant_error)).collect();
+    let findings = block_on(diagnose(&client, probed, prefix, arguments.ttl, arguments.server_timeout))?;
+    let status = |finding: &Finding| match finding.risk {
+        Some(_) if arguments.accept.iter().any(|name| name == finding.check.name()) => Status::Accepted,
+        Some(_) => Status::Risk,
+        None if finding.is_known => Status::Ok,
+        None => Status::Unknown,
+    };
+    let findings: Vec<_> = findings.iter().map(|finding| (status(finding), finding)).collect();
+    let printed = match arguments.json {
+        true => print(escape::json(&findings.iter().map(to_json).collect())),
+        false => report(&findings).into_iter().try_for_each(print),
+    };
+    // These come first, because a closed stdout counts as a success.
+    if let Some(reason) = obstacle {
+        return Err(Failure::new(exit::UNAVAILABLE, reason));
+    }
+    let risks = distinct(findings.iter().filter(|(status, _)| *status == Status::Risk).map(|(_, it)| it.check.name()));
+    if !risks.is_empty() {
+        return Err(Failure::new(1, format_args!("fix the risks, or accept them with --accept {}", risks.join(","))));
+    }
+    printed?;
+    Ok(0)
+}
+
+fn to_json((status, finding): &(Status, &Finding)) -> Value {
+    json!({
+        "check": finding.check.name(),
+        "server": finding.server,
+        "status": match status {
+            Status::Risk | Status::Accepted => "risk",
+            Status::Unknown => "unknown",
+            Status::Ok => "ok",
+        },
+        "accepted": *status == Status::Accepted,
+        "detail": finding.detail,
+        "effect": finding.risk.map(|risk| risk.effect()),
+        "fix": finding.risk.map(|risk| risk.fix()),
+    })
+}
+
+/// Returns one entry for each outcome of each check, however many servers have it.
+fn report(findings: &[(Status, &Finding)]) -> Vec<String> {
+    let has_one_server = distinct(findings.iter().map(|(_, it)| &it.server)).len() == 1;
+    // A server that is down would fill the screen with one cause.
+    let is_down = |server: &str| {
+        findings.iter().any(|(_, it)| it.server == server && it.check == Check::Reachable && it.risk.is_some())
+    };
+    let (skipped, findings): (Vec<_>, Vec<_>) =
+        findings.iter().copied().partition(|(status, it)| *status == Status::Unknown && is_down(&it.server));
+    let mut entries = distinct(findings.iter().map(|(status, it)| (*status, it.check, it.risk)));
+    entries.sort();
+    let mut lines = Vec::new();
+    for entry @ (status, check, risk) in entries {
+        if status == Status::Ok && findings.iter().any(|(other, it)| it.check == check && *other != Status::Ok) {
+            continue;
+        }
+        let members = || findings.iter().filter(|(status, it)| (*status, it.check, it.risk) == entry).map(|(_, it)| it);
+        let details = distinct(members().map(|it| it.detail.clone()));
+        let with_servers = |detail: &String| match has_one_server {
+            true => detail.clone(),
+            false => {
+                let servers = members().filter(|it| it.detail == *detail).map(|it| it.server.clone());
+                format!("{}: {detail}", shorten(servers.collect(), MAX_LISTED).join(", "))
+            }
+        };
+        let mut text = match status {
+            Status::Ok if details.len() == 1 => details,
+            Status::Ok => vec![format!("{}; the others are ok too", with_servers(&details[0]))],
+            _ => shorten(details.iter().map(with_servers).collect(), MAX_LISTED),
+        };
+        text.extend(
+            risk.iter().flat_map(|risk| [format!("Effect: {}", risk.effect()), format!("Fix: {}", risk.fix())]),
+        );
+        lines.extend(format_entry(status, check.name(), &text));
+    }
+    if !skipped.is_empty() {
+        let servers = shorten(distinct(skipped.iter().map(|(_, it)| it.server.clone())), MAX_LISTED).join(", ");
+        lines.extend(format_entry(Status::Unknown, "other checks", &[format!("{servers}: the server is unusable")]));
+    }
+    lines
+}
+
+fn format_entry(status: Status, check: &str, text: &[String]) -> Vec<String> {
+    let (colour, word) = match status {
+        Status::Risk => (RED, "RISK"),
+        Status::Accepted => (YELLOW, "accepted"),
+        Status::Unknown => (YELLOW, "unknown"),
+        Status::Ok => (GREEN, "ok"),
+    };
+    let mut head = format!("{} {check:18} ", paint(colour, &format!("{word:8}")));
+    text.iter().map(|line| std::mem::replace(&mut head, " ".repeat(INDENT)) + &escape::text(line)).collect()
+}
+
+fn shorten(mut items: Vec<String>, max: usize) -> Vec<String> {
+    let rest = items.len().saturating_sub(max);
+    items.truncate(max);
+    items.extend((rest > 0).then(|| format!("and {rest} more")));
+    items
+}
+
+/// Removes repeats, and keeps the order.
+fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut distinct = Vec::new();
+    for item in items {
+        if !distinct.contains(&item) {
+            distinct.push(item);
+        }
+    }
+    distinct
+}
