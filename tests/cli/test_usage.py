@@ -35,7 +35,7 @@ def test_a_usage_error_is_explained_without_showing_secrets(cli, words, expected
 @each_build
 def test_every_subcommand_has_help_and_completion_works(cli, start):
     assert "QUORLOCK_URL" in cli("ping", QUORLOCK_URL=None).exits(64).err
-    for command in ["", "run", "status", "watch", "break", "ping", "completion"]:
+    for command in ["", "run", "status", "watch", "break", "ping", "doctor", "completion"]:
         text = cli(*command.split(), "--help", QUORLOCK_URL="redis://:s3cret@127.0.0.1").exits().out
         assert "Example" in text and "s3cret" not in text
     script = "source <(quorlock completion BASH); COMP_WORDS=(quorlock run --sk); COMP_CWORD=2; _quorlock quorlock --sk run; echo $COMPREPLY"

@@ -1,0 +1,259 @@
+"""`quorlock doctor` on Redis: each check with and without its risk, and the command's output and exit status."""
+
+import contextlib
+import json
+import os
+import re
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from bed import ROOT, Bed, connect
+from doctor import AN_HOUR_AHEAD, Report, slow_clock
+from programs import eventually
+from protocol_proxy import Link, ProtocolProxy
+
+from .helpers import Start, each_build
+
+DURABLE = ["--appendonly", "yes", "--appendfsync", "always"]
+SINGLE_SERVER_CHECKS = {"reachable", "test-lock", "permissions", "restart-detection", "eviction", "persistence", "replication", "min-replicas"}
+SINGLE_SERVER_CHECKS |= {"fifo", "connections", "clock", "latency"}
+
+
+def documented_user(bed: Bed, url: str, *rules: str) -> list[str]:
+    """Creates the manual's least-privilege user on server 0, and returns the flags that use it."""
+    documented = re.findall("ACL SETUSER locks (.*)", (ROOT / "docs/redis-keys.md").read_text())[0]
+    bed.cmd(0, "ACL", "SETUSER", "locks", "reset", *documented.split(), *rules)
+    return ["--url", url.replace("//", "//locks:secret@")]
+
+
+def port(url: str) -> str:
+    return url.rpartition(":")[2]
+
+
+@each_build
+def test_a_default_server_has_one_risk_which_can_be_accepted(cli: Start) -> None:
+    failed = cli("doctor", "--server-timeout=1m").exits(1)
+    assert re.match(r"RISK +persistence +appendonly is no\n +Effect: .*second holder\n +Fix: set appendonly yes", failed.out)
+    assert re.findall(r"^\w+", failed.out, re.MULTILINE) == ["RISK"] + ["ok"] * (len(SINGLE_SERVER_CHECKS) - 1)
+    assert failed.err.endswith("--accept persistence\n")
+    cli("doctor", "--accept", "eviction").exits(1)
+    accepted = cli("doctor", "--accept", "eviction,persistence", "--accept=latency").exits(0)
+    assert accepted.out.startswith("accepted persistence") and not accepted.err
+
+
+def test_bad_arguments_are_usage_errors_and_the_manual_has_every_check(start: Start) -> None:
+    message = start("quorlock", "doctor", "--accept", "evictions").exits(64).err
+    assert "'evictions'" in message and "--accept" in message
+    names = re.findall(r"possible values: (.*)\]", message)[0].split(", ")
+    assert names == re.findall(r"^\| `([a-z][a-z-]+)` \|", (ROOT / "docs/doctor.md").read_text(), re.MULTILINE)
+    for flag, value in [("--ttl", "0"), ("--server-timeout", "soon")]:
+        assert f"'{value}' for '{flag}" in start("quorlock", "doctor", flag, value).exits(64).err
+
+
+def test_one_durable_server_is_sound(start: Start, bed: Bed) -> None:
+    durable = bed.server(*DURABLE)
+    report = Report(start, "--url", durable)
+    assert report.checks("ok") == SINGLE_SERVER_CHECKS and report.program.process.returncode == 0, report
+    bed.cmd(1, "CONFIG", "SET", "no-appendfsync-on-rewrite", "yes")
+    assert "no-appendfsync-on-rewrite" in Report(start, "--url", durable).risk("persistence")
+    bed.cmd(1, "CONFIG", "SET", "appendfsync", "everysec")
+    assert "everysec" in Report(start, "--url", durable).risk("persistence")
+
+
+def test_a_setting_that_needs_config_is_unknown_without_it(start: Start, bed: Bed) -> None:
+    report = Report(start, "--url", bed.server(*DURABLE, "--rename-command", "CONFIG", ""))
+    assert (report.checks("unknown"), report.checks("risk")) == ({"persistence"}, set()), report
+    assert "cannot read appendfsync: unknown command" in repr(report)
+
+
+def test_it_changes_nothing_and_names_only_its_own_keys(start: Start, bed: Bed, url: str) -> None:
+    bed.cmd(0, "CONFIG", "SET", "appendonly", "yes")
+    bed.ask("monitor", 0, "start")
+    Report(start)
+    commands = [[word.lower() for word in command[1:]] for command in bed.commands(0)]
+    assert not {"scan", "keys", "acl", "debug"} & {command[0] for command in commands}
+    assert all(command[1] == "get" for command in commands if command[0] == "config")
+    names = {word for command in commands for word in command[1:] if word.startswith("lock:") and word != "lock:"}
+    assert names and all(re.match(r"lock:({?client:|wake:|demoted)", name) for name in names), names
+    (left,) = connect(url).keys()
+    assert "ping-0" in left and connect(url).ttl(left) > 0
+
+
+def test_eviction_is_the_risk_that_ping_warns_of(start: Start, bed: Bed) -> None:
+    bed.cmd(0, "CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+    assert Report(start).status("eviction") == "ok"
+    bed.cmd(0, "CONFIG", "SET", "maxmemory", "1gb")
+    (finding,) = (finding for finding in Report(start).findings if finding["check"] == "eviction")
+    assert "volatile-lru" in finding["detail"]
+    assert json.loads(start("quorlock", "ping", "--json").exits().out)[0]["warnings"] == [f"{finding['effect']}: {finding['fix']}"]
+
+
+def test_the_documented_user_is_enough_and_its_password_is_not_shown(start: Start, bed: Bed, url: str) -> None:
+    report = Report(start, *documented_user(bed, url))
+    assert report.checks("ok") == SINGLE_SERVER_CHECKS - {"persistence"}, report
+    limited = Report(start, "--prefix=orders/", *documented_user(bed, url, "resetkeys", "~lock:{orders/*"))
+    assert limited.checks("risk") == {"persistence"}, limited
+    wrong = Report(start, "--url", url.replace("//", "//locks:secret2@"), can_grant=False)
+    assert "wrong user or password" in wrong.risk("reachable") and wrong.checks("risk") == {"reachable"} and not wrong.checks("ok"), wrong
+    assert "secret" not in f"{report.program}{limited.program}{wrong.program}"
+
+
+@pytest.mark.slow
+def test_each_missing_permission_is_named(start: Start, bed: Bed, url: str) -> None:
+    for command in ["zadd", "zrem", "zrange", "zscore", "zrank", "zcard", "exists", "type", "pttl", "publish", "pubsub"]:
+        flags = documented_user(bed, url, f"-{command}")
+        can_grant = start("quorlock", "ping", *flags).exits(None).process.returncode == 0
+        assert re.search(f"denied: {command.upper()}( NUMSUB)?$", Report(start, *flags, can_grant=can_grant).risk("permissions"))
+    assert Report(start, *documented_user(bed, url, "-publish")).status("fifo") == "unknown"
+    assert "subscribe" in Report(start, *documented_user(bed, url, "-subscribe")).risk("fifo").lower()
+    assert Report(start, *documented_user(bed, url, "-set"), can_grant=False).risk("test-lock")
+
+
+def test_without_info_no_setting_is_ok(start: Start, bed: Bed, url: str) -> None:
+    report = Report(start, *documented_user(bed, url, "-info"))
+    assert report.checks("risk") == {"restart-detection"}, report
+    assert report.checks("unknown") == {"eviction", "persistence", "replication", "min-replicas", "connections"}, report
+
+
+def test_a_proxy_without_push_messages_breaks_fifo_order(start: Start, bed: Bed) -> None:
+    assert "RESP3" in Report(start, "--url", bed.ask("fake", 0)).risk("fifo")
+
+
+class DropsMessages(ProtocolProxy):
+    def on_reply(self, link: Link, message: bytes) -> None:
+        link.client.sendall(re.sub(rb">3\r\n\$7\r\nmessage\r\n(.*\r\n){4}", b"", message))
+
+
+@pytest.mark.slow
+def test_messages_that_do_not_arrive_break_fifo_order(start: Start, url: str) -> None:
+    server: Any = SimpleNamespace(url=url, port=int(port(url)))
+    with contextlib.closing(DropsMessages(server)) as proxy:
+        assert "delivers no messages" in Report(start, "--url", proxy.url).risk("fifo")
+
+
+def test_a_nearly_full_connection_limit_is_a_risk(start: Start, bed: Bed) -> None:
+    bed.cmd(0, "CONFIG", "SET", "maxclients", 3)
+    assert "of 3 in use (maxclients)" in Report(start).risk("connections")
+
+
+def test_the_round_trip_is_compared_with_the_timeout_and_the_ttl(start: Start, bed: Bed) -> None:
+    distant = ["--url", bed.ask("proxy", 0)]
+    bed.ask("proxy-set", 0, "delay=10")
+    assert Report(start, *distant).status("latency") == "ok"
+    assert "timeout of 50ms" in Report(start, *distant, "--server-timeout=50ms").risk("latency")
+    assert "TTL of 200ms" in Report(start, *distant, "--ttl=200ms").risk("latency")
+
+
+def test_memory_excludes_no_other_process(start: Start) -> None:
+    assert "inside this process" in Report(start, "--url", "memory://").risk("persistence")
+
+
+def test_a_quorum_on_one_host_or_one_server_is_not_independent(start: Start, bed: Bed, url: str) -> None:
+    urls = [url, *bed.servers(2)]
+    report = Report(start, "--url", ",".join(urls))
+    assert (report.checks("risk"), report.checks("unknown")) == ({"independence"}, set()), report
+    assert "on the same host" in report.risk("independence")
+    assert Report(start, "--url", ",".join(urls), "--restart-guard=false").risk("persistence").count("appendonly is no") == 3
+    assert "the same server" in Report(start, "--url", ",".join([*urls, bed.ask("proxy", 0)])).risk("independence")
+    bed.ask("kill", 2)
+    assert port(urls[2]) in Report(start, "--url", ",".join(urls)).risk("reachable")
+    printed = start("quorlock", "doctor", "--url", ",".join(urls)).exits(1).out
+    assert re.findall(r"^unknown +(.*?) +127.0.0.1:(\d+)", printed, re.MULTILINE) == [("other checks", port(urls[2]))]
+    assert len(printed.splitlines()) <= 24
+
+
+SEPARATE_HOSTS = """
+import fcntl, socket, struct, subprocess, sys
+SET_FLAGS, SET_ADDRESS, UP, hosts = 0x8914, 0x8916, 1, ["192.0.2.1", "192.0.2.2", "192.0.2.3"]
+with socket.socket() as control:
+    fcntl.ioctl(control, SET_FLAGS, struct.pack("16sH22x", b"lo", UP))
+    for host in hosts:
+        fcntl.ioctl(control, SET_ADDRESS, struct.pack("16sH2x4s16x", b"lo:" + host[-1].encode(), socket.AF_INET, socket.inet_aton(host)))
+for host in hosts:
+    subprocess.Popen(["redis-server", "--bind", host, "--protected-mode", "no", "--save", ""], stdout=subprocess.DEVNULL)
+urls = ["--url", ",".join(f"redis://{host}" for host in hosts)]
+for host in hosts:
+    subprocess.run(["quorlock", "ping", "--wait=1m", "--url", f"redis://{host}"], stdout=subprocess.DEVNULL, check=True)
+sys.exit(subprocess.run([*sys.argv[1:], *urls]).returncode)
+"""
+
+
+@pytest.mark.slow
+def test_a_quorum_on_three_addresses_is_sound(start: Start) -> None:
+    """The addresses belong to the loopback interface of a network namespace that has no other."""
+    isolated = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--net", "--pid", "--fork", "--kill-child"]
+    report = Report(lambda *words: start(*isolated, sys.executable, "-c", SEPARATE_HOSTS, *words))
+    assert report.checks("ok") == SINGLE_SERVER_CHECKS | {"independence"}, report
+
+
+def test_a_clock_offset_is_a_risk(start: Start, tmp_path: Path) -> None:
+    assert re.search(AN_HOUR_AHEAD, Report(start, LD_PRELOAD=slow_clock(tmp_path)).risk("clock"))
+
+
+@pytest.mark.slow
+def test_it_ends_if_a_server_hangs(start: Start, bed: Bed, url: str) -> None:
+    urls = [url, *bed.servers(2)]
+    bed.ask("freeze", 0)
+    report = Report(start, "--accept", "reachable", can_grant=False)
+    assert report.checks("unknown") == SINGLE_SERVER_CHECKS - {"reachable"} and not report.checks("ok"), report
+    assert port(url) in Report(start, "--url", ",".join(urls)).risk("reachable")
+
+
+@pytest.mark.slow
+def test_replicas_need_confirmation_or_the_guard(start: Start, bed: Bed, url: str) -> None:
+    bed.cmd(0, "CONFIG", "SET", "repl-diskless-sync-delay", 0)
+    replica, _ = bed.servers(2, "--replicaof", "127.0.0.1", port(url))
+    eventually(lambda: bed.cmd(0, "INFO", "replication").count("state=online") == 2)
+
+    def statuses(*flags: str) -> tuple[str | None, ...]:
+        start("quorlock", "ping", "--wait=1m", *flags).exits()
+        return tuple(map(Report(start, *flags).status, ["replication", "min-replicas", "persistence"]))
+
+    assert statuses() == statuses("--confirm-replicas=1") == ("risk", "risk", "risk")
+    assert statuses("--confirm-replicas=2") == ("ok", "ok", "risk")
+    assert statuses("--restart-guard=true", "--max-ttl=3s") == ("ok", "risk", "ok")
+    bed.cmd(0, "CONFIG", "SET", "min-replicas-to-write", 1)
+    assert statuses() == ("risk", "ok", "risk")
+    assert "replica" in Report(start, "--url", replica, can_grant=False).risk("test-lock")
+
+
+@pytest.mark.slow
+def test_sentinels_must_all_answer_and_agree(start: Start, bed: Bed, url: str) -> None:
+    bed.ask("reset")
+    all_three = bed.ask("sentinels", 3)
+    hosts = re.findall(r"127.0.0.1:\d+", all_three)
+    only_first = f"redis+sentinel://{hosts[0]}/mymaster"
+    report = Report(start, "--url", only_first)
+    assert report.checks("risk") == {"persistence", "replication", "min-replicas"} and "3 of 3 report" in repr(report), report
+    assert report.status("sentinels") == "ok"
+
+    first, last = (connect(f"redis://{host}") for host in hosts[::2])
+    first.execute_command("ACL", "SETUSER", "default", "-sentinel|master")
+    report = Report(start, "--url", only_first)
+    assert report.status("sentinels") == "unknown" and "epoch" in report.risk("restart-detection"), report
+    first.execute_command("ACL", "SETUSER", "default", "+@all")
+
+    last.execute_command("SENTINEL", "REMOVE", "mymaster")
+    assert f'{hosts[2]} does not know "mymaster"' in Report(start, "--url", only_first).risk("sentinels")
+    other = port(bed.server())
+    last.execute_command("SENTINEL", "MONITOR", "mymaster", "127.0.0.1", other, 2)
+    assert f"{hosts[2]} reports 127.0.0.1:{other}" in Report(start, "--url", all_three).risk("sentinels")
+    last.shutdown()
+    assert re.search(f"{hosts[2]}: .*refused", Report(start, "--url", all_three).risk("sentinels"))
+
+
+@pytest.mark.slow
+def test_every_primary_of_a_cluster_is_examined(start: Start, bed: Bed, url: str) -> None:
+    bed.ask("reset")
+    cluster = ["--url", bed.ask("cluster", 3, *DURABLE)]
+    report = Report(start, *cluster)
+    assert report.checks("ok") == SINGLE_SERVER_CHECKS and report.program.process.returncode == 0, report
+    assert len({finding["server"] for finding in report.findings if finding["check"] == "eviction"}) == 3
+    bed.cmd(2, "CONFIG", "SET", "maxmemory", "1gb")
+    bed.cmd(2, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+    assert Report(start, *cluster).risk("eviction") == f"127.0.0.1:{port(bed.ask('url', 2))}: maxmemory-policy is allkeys-lru"
+    bed.ask("freeze", 1)
+    assert port(bed.ask("url", 1)) in Report(start, *cluster, can_grant=False).risk("reachable")

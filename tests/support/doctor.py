@@ -1,0 +1,56 @@
+"""Runs `quorlock doctor`, and reads its findings."""
+
+import json
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from programs import Program
+
+SLOW_CLOCK = """
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = syscall(SYS_clock_gettime, clock, time);
+    if (clock == CLOCK_REALTIME) time->tv_sec -= 3600;
+    return result;
+}
+"""
+AN_HOUR_AHEAD = r"3[56]\d\d\.\d s ahead of this machine"
+
+
+def slow_clock(folder: Path) -> str:
+    """Builds a library for LD_PRELOAD that sets the clock of a process back by an hour."""
+    subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", folder / "clock.so"], input=SLOW_CLOCK, text=True, check=True)
+    return str(folder / "clock.so")
+
+
+class Report:
+    """The findings of one run, whose exit status must agree with them."""
+
+    def __init__(self, start: Callable[..., Program], *flags: object, can_grant: bool = True, **env: str) -> None:
+        # A loaded machine must not fail the latency check.
+        generous = [f"{flag}=1m" for flag in ("--server-timeout", "--ttl") if not any(str(given).startswith(flag) for given in flags)]
+        self.program = start("quorlock", "doctor", "--json", *generous, *flags, **env).exits(None)
+        assert self.program.out, self.program
+        self.findings: list[dict[str, Any]] = json.loads(self.program.out)
+        fails = any(finding["status"] == "risk" and not finding["accepted"] for finding in self.findings)
+        self.program.exits(int(fails) if can_grant else 69)
+        assert all(bool(finding["fix"] and finding["effect"]) == (finding["status"] == "risk") and finding["detail"] for finding in self.findings)
+
+    def __repr__(self) -> str:
+        return "\n".join(f"{it['status']} {it['check']} {it['server']}: {it['detail']}" for it in self.findings)
+
+    def checks(self, status: str) -> set[str]:
+        return {finding["check"] for finding in self.findings if finding["status"] == status}
+
+    def status(self, check: str) -> str | None:
+        """The worst status of a check on any server."""
+        return next((status for status in ("risk", "unknown", "ok") if check in self.checks(status)), None)
+
+    def risk(self, check: str) -> str:
+        """The servers and details of a check that must have found a risk."""
+        assert self.status(check) == "risk", self
+        return "\n".join(f"{it['server']}: {it['detail']}" for it in self.findings if (it["check"], it["status"]) == (check, "risk"))
