@@ -246,6 +246,7 @@ public final class Client implements AutoCloseable {
      */
     public void close(Duration drain) {
         closeCall(drain).await();
+        Log.flushIfExiting();
     }
 
     /** The asynchronous form of {@link #close(Duration)}. It releases no lease. */

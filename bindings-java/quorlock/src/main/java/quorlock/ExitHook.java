@@ -63,6 +63,16 @@ final class ExitHook extends Thread {
         installed = null;
     }
 
+    /** Returns whether the JVM's shutdown has begun, even if our own hook has not run yet. */
+    static boolean isExiting() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+            return false;
+        } catch (IllegalStateException shutdownInProgress) {
+            return true;
+        }
+    }
+
     /** A thread that calls {@code System.exit} starts the hooks, and never returns to its work. */
     @Override
     @SuppressWarnings("UnsynchronizedOverridesSynchronized")

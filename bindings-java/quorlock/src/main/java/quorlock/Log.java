@@ -1,6 +1,7 @@
 package quorlock;
 
 import java.util.concurrent.ArrayBlockingQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -30,11 +31,32 @@ final class Log {
         }
     }
 
+    /** During the JVM's shutdown, waits up to 1 s for the queued events. The writer is a daemon, so the exit would drop them. */
+    static void flushIfExiting() {
+        if (ExitHook.isExiting()) {
+            CountDownLatch written = new CountDownLatch(1);
+            try {
+                WRITER.execute(written::countDown);
+                boolean unused = written.await(1, TimeUnit.SECONDS);
+            } catch (InterruptedException interrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
     private static void log(System.Logger.Level level, String message) {
-        LOGGER.log(level, message);
+        publish(level, message);
         long dropped = DROPPED.getAndSet(0);
         if (dropped > 0) {
-            LOGGER.log(System.Logger.Level.WARNING, "log events were dropped because the handler is too slow count=" + dropped);
+            publish(System.Logger.Level.WARNING, "log events were dropped because the handler is too slow count=" + dropped);
+        }
+    }
+
+    /** The check comes second, so that an event which races with the start of the shutdown is repeated and not lost. */
+    private static void publish(System.Logger.Level level, String message) {
+        LOGGER.log(level, message);
+        if (ShutdownLog.isNeeded()) {
+            ShutdownLog.write(level, message);
         }
     }
 }

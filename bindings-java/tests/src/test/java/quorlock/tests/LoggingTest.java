@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static quorlock.testbed.Await.until;
 
+import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -12,8 +14,33 @@ import java.util.logging.Level;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
+import quorlock.Client;
 
 class LoggingTest extends ServerTest {
+    /** Its drain ends before its work does. It exits as soon as the client is closed. */
+    static final class Program {
+        private Program() {}
+
+        public static void main(String[] args) {
+            Client client = Client.create(args[0]);
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> client.close(Duration.ofSeconds(1))));
+            client.lock("report").callAsync(lease -> {
+                System.out.println("working");
+                return new CompletableFuture<>();
+            }).join();
+        }
+    }
+
+    @Test
+    void aLossDuringTheShutdownIsLogged() throws Exception {
+        try (Jvm jvm = Jvm.run(List.of(), Program.class, url)) {
+            jvm.awaitLine("working");
+            jvm.terminate();
+            String output = jvm.awaitExit(143);
+            assertTrue(output.lines().anyMatch(line -> line.startsWith("quorlock WARNING: ") && line.contains("report")), output);
+        }
+    }
+
     @Test
     void aBlockedHandlerDelaysNoCallAndGetsItsEventsLater() throws InterruptedException {
         CompletableFuture<Boolean> unblock = new CompletableFuture<>();
