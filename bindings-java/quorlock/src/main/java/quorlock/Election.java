@@ -44,14 +44,28 @@ public final class Election extends LockOptions<Election> {
         return new Election(client, options, name, lockDelay, Lease.handleOf(lease));
     }
 
-    /** Waits until this candidate is the leader, and returns its lease. The errors are those of {@link Lock#acquire}. */
+    /**
+     * Waits until this candidate is the leader, and returns its lease. The errors are those of {@link Lock#acquire}.
+     *
+     * <p>The lease is renewed until it is released or lost, even if you keep no reference to it.
+     */
     public Lease campaign() {
-        return Call.forLease("election.campaign", client, arguments()).await();
+        return campaignCall().await();
     }
 
     /** The asynchronous form of {@link #campaign}. */
     public CompletableFuture<Lease> campaignAsync() {
-        return Call.forLease("election.campaign", client, arguments()).start();
+        return campaignCall().start();
+    }
+
+    /** A leader often works until its process ends, and never uses its lease again. The garbage collector must not end that term. */
+    private Call<Lease> campaignCall() {
+        Function<Fields, Lease> keepAlive = fields -> {
+            Lease lease = new Lease(client, fields);
+            lease.watch(reason -> {});
+            return lease;
+        };
+        return new Call<>("election.campaign", keepAlive, arguments()).discardBy(Lease::discard);
     }
 
     /**
@@ -65,7 +79,7 @@ public final class Election extends LockOptions<Election> {
      * @throws ClosedException if the client is closed
      * @throws CancelledException if the thread is interrupted during a campaign
      */
-    public <T extends @Nullable Object, E extends Exception> T call(Body<Lease, T, E> body) throws E {
+    public <T extends @Nullable Object, E extends Throwable> T call(Body<Lease, T, E> body) throws E {
         Errors.notNull("body", body);
         while (true) {
             Lease lease = nextTerm().await();
@@ -77,7 +91,7 @@ public final class Election extends LockOptions<Election> {
     }
 
     /** Like {@link #call}, for work that returns nothing. */
-    public <E extends Exception> void run(Task<Lease, E> task) throws E {
+    public <E extends Throwable> void run(Task<Lease, E> task) throws E {
         call(Scope.asBody(task));
     }
 

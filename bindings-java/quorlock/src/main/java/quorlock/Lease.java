@@ -14,7 +14,9 @@ import org.jspecify.annotations.Nullable;
  * <p>Stop the protected work when the lease is lost: call {@link #ensureHeld} between its steps, or watch {@link #lost}. Pass
  * {@link #fence} to the protected resource, so that it can reject a late write.
  *
- * <p>Keep a reference to the lease. If it is garbage-collected, renewal stops and the lock expires with its TTL.
+ * <p>Use try-with-resources. If a lease is garbage-collected, renewal stops and the lock expires with its TTL. <b>A local variable that is
+ * not used again does not prevent that</b>, even while it is in scope. The library keeps a lease alive until it ends if it is a leader's,
+ * or if you have called {@link #lost}.
  */
 public final class Lease implements AutoCloseable {
     final Handle handle;
@@ -24,12 +26,13 @@ public final class Lease implements AutoCloseable {
     private final Registration registration;
     private @Nullable CompletableFuture<LostReason> lost;
 
+    /** Whether only this lease keeps other writers out, so that its release must follow the commit of its work. */
+    volatile boolean mustOutlastCommit;
+
     /** What the library keeps while the lease is open. It must not refer to the lease, which could then never be collected. */
     private static final class Registration {
         private final long id;
         private final Runnable releaseDispatcher = Dispatcher.retain();
-        private volatile boolean ended;
-        private volatile boolean collected;
 
         Registration(long id, @Nullable Thread owner) {
             this.id = id;
@@ -39,14 +42,8 @@ public final class Lease implements AutoCloseable {
         }
 
         void end() {
-            ended = true;
             ExitHook.removeLease(id);
             releaseDispatcher.run();
-        }
-
-        void beforeFree() {
-            collected = !ended;
-            end();
         }
     }
 
@@ -56,7 +53,7 @@ public final class Lease implements AutoCloseable {
         fence = fields.number();
         names = fields.list(Fields::string);
         registration = new Registration(fields.id(), fields.caller);
-        handle = new Handle(registration.id, client, registration::beforeFree);
+        handle = new Handle(registration.id, client, registration::end);
     }
 
     static @Nullable Handle handleOf(@Nullable Lease lease) {
@@ -117,8 +114,8 @@ public final class Lease implements AutoCloseable {
     /**
      * Returns a future that completes when the lease is lost: by its deadline at the latest, even if the servers hang.
      *
-     * <p>It never completes if the lease is released first. If the lease is garbage-collected, it completes with
-     * {@link LostReason#EXPIRED}. Each call creates a future that lives as long as the lease, so poll with {@link #held} instead.
+     * <p>It never completes if the lease is released first. From now on, the lease is not garbage-collected while it is held. Each call
+     * creates a future that lives as long as the lease, so poll with {@link #held} instead.
      */
     public synchronized CompletableFuture<LostReason> lost() {
         if (lost == null) {
@@ -129,15 +126,12 @@ public final class Lease implements AutoCloseable {
         return lost.copy();
     }
 
-    /** Calls {@code onLoss} on the dispatcher's thread. The watch does not keep the lease alive. */
+    /** Calls {@code onLoss} on the dispatcher's thread. The pending call has the handle, which keeps the lease alive until it ends. */
     void watch(Consumer<LostReason> onLoss) {
-        Registration watched = registration;
-        Call.withoutResult("lease.end", handle.id).listen(result -> {
+        Call.withoutResult("lease.end", handle).listen(result -> {
             Fields fields = new Fields(result, null);
             if (!fields.bool() && Errors.read(fields) instanceof LockLostException loss) {
                 onLoss.accept(loss.reason());
-            } else if (watched.collected) {
-                onLoss.accept(LostReason.EXPIRED);
             }
         });
     }
@@ -239,6 +233,10 @@ public final class Lease implements AutoCloseable {
 
     /** A lost lease keeps its native object, which knows the details of the loss. */
     Call<Boolean> releaseCall() {
+        if (mustOutlastCommit) {
+            mustOutlastCommit = false;
+            EarlyRelease.check(name());
+        }
         return ending("lease.release", Fields::bool, handle).onError(error -> {
             registration.end();
             if (!(error instanceof LockLostException)) {

@@ -73,7 +73,7 @@ public final class Lock extends LockOptions<Lock> {
     }
 
     private Lease acquire(Call<Lease> call) {
-        return own(reenter().orElseGet(call::await));
+        return own(reenter().orElseGet(() -> outermost(call.await())));
     }
 
     /**
@@ -91,7 +91,7 @@ public final class Lock extends LockOptions<Lock> {
     /** Acquires the lock without waiting, and returns an empty result if it is held. This never jumps the queue. */
     public Optional<Lease> tryAcquire() {
         try {
-            return reenter().or(tryAcquireCall()::await).map(this::own);
+            return reenter().or(() -> tryAcquireCall().await().map(this::outermost)).map(this::own);
         } catch (DeadlockException heldInPart) {
             return Optional.empty();
         }
@@ -118,14 +118,14 @@ public final class Lock extends LockOptions<Lock> {
      * @throws E if {@code body} throws it
      * @see #acquire
      */
-    public <T extends @Nullable Object, E extends Exception> T call(Body<Lease, T, E> body) throws E {
+    public <T extends @Nullable Object, E extends Throwable> T call(Body<Lease, T, E> body) throws E {
         Errors.notNull("body", body);
         Lease lease = acquire();
         return Scope.run(lease, body, Scope.<T>release(lease)).get();
     }
 
     /** Like {@link #call}, for work that returns nothing. */
-    public <E extends Exception> void run(Task<Lease, E> task) throws E {
+    public <E extends Throwable> void run(Task<Lease, E> task) throws E {
         call(Scope.asBody(task));
     }
 
@@ -151,6 +151,11 @@ public final class Lock extends LockOptions<Lock> {
             return fields.optional(lease -> new Lease(client, lease));
         };
         return new Call<>("lock.reenter", convert, arguments(), ReentrantLeases.get()).toCompletion().await();
+    }
+
+    private Lease outermost(Lease lease) {
+        lease.mustOutlastCommit = within == null && !"read".equals(target[0]) && !"permits".equals(target[0]);
+        return lease;
     }
 
     private Lease own(Lease lease) {

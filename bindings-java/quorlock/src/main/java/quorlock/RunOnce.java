@@ -111,7 +111,7 @@ public final class RunOnce extends LockOptions<RunOnce> {
      * @throws LockLostException if the lease ended before the result was stored. The job may run again.
      * @throws E if {@code body} throws it. The job then counts as failed.
      */
-    public <E extends Exception> Result callBytes(Body<Lease, byte @Nullable [], E> body) throws E {
+    public <E extends Throwable> Result callBytes(Body<Lease, byte @Nullable [], E> body) throws E {
         Errors.notNull("body", body);
         Begun begun = begin();
         if (begun instanceof Started started) {
@@ -122,13 +122,13 @@ public final class RunOnce extends LockOptions<RunOnce> {
 
     /** Like {@link #callBytes}, for a job that returns a string, such as JSON. */
     @SuppressWarnings("NullAway") // It does not see that a type argument is nullable.
-    public <E extends Exception> Result call(Body<Lease, @Nullable String, E> body) throws E {
+    public <E extends Throwable> Result call(Body<Lease, @Nullable String, E> body) throws E {
         Errors.notNull("body", body);
         return callBytes(lease -> encode(body.call(lease)));
     }
 
     /** Like {@link #callBytes}, for a job that returns nothing. */
-    public <E extends Exception> Result run(Task<Lease, E> task) throws E {
+    public <E extends Throwable> Result run(Task<Lease, E> task) throws E {
         return callBytes(Scope.asBody(task));
     }
 

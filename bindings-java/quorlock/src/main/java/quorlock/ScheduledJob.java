@@ -73,7 +73,7 @@ public final class ScheduledJob {
      * @throws LockLostException if the lease ended before the success was recorded. The tick may run again.
      * @throws ServerRefusedException if the tick is over a minute ahead of the server's clock
      */
-    public <E extends Exception> Optional<Skip> run(Task<JobRun, E> task) throws E {
+    public <E extends Throwable> Optional<Skip> run(Task<JobRun, E> task) throws E {
         Body<JobRun, @Nullable Void, E> body = Scope.asBody(task);
         Begun begun = begin();
         if (begun instanceof JobRun run) {

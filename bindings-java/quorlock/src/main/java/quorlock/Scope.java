@@ -1,6 +1,7 @@
 package quorlock;
 
 import java.io.InterruptedIOException;
+import java.net.SocketException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.Optional;
 import java.util.concurrent.CancellationException;
@@ -38,7 +39,7 @@ final class Scope {
     }
 
     @SuppressWarnings("NullAway") // The callers expect no value.
-    static <A, T extends @Nullable Object, E extends Exception> Body<A, T, E> asBody(Task<A, E> task) {
+    static <A, T extends @Nullable Object, E extends Throwable> Body<A, T, E> asBody(Task<A, E> task) {
         Errors.notNull("task", task);
         return argument -> {
             task.run(argument);
@@ -47,7 +48,7 @@ final class Scope {
     }
 
     /** Runs {@code body} on this thread, which is interrupted if the lease is lost. */
-    static <T extends @Nullable Object, E extends Exception> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
+    static <T extends @Nullable Object, E extends Throwable> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
             throws E {
         T value;
         Block block = new Block(lease);
@@ -56,7 +57,7 @@ final class Scope {
             value = body.call(lease);
             UnfinishedWork.check(lease, body, value);
         } catch (Throwable error) {
-            LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)));
+            LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)), block.hasInterrupted());
             if (loss == null) {
                 throw error;
             }
@@ -85,7 +86,7 @@ final class Scope {
                 if (error == null) {
                     return outcome(value, ended);
                 }
-                LockLostException loss = lossBehind(error, ended);
+                LockLostException loss = lossBehind(error, ended, false);
                 if (loss == null) {
                     throw new CompletionException(error);
                 }
@@ -127,8 +128,8 @@ final class Scope {
     }
 
     /** Returns the loss if it explains the function's {@code error}. Otherwise that error counts, and carries the {@code failure}. */
-    private static @Nullable LockLostException lossBehind(Throwable error, Optional<Throwable> failure) {
-        if (failure.orElse(null) instanceof LockLostException loss && isReactionToLoss(error)) {
+    private static @Nullable LockLostException lossBehind(Throwable error, Optional<Throwable> failure, boolean interrupted) {
+        if (failure.orElse(null) instanceof LockLostException loss && isReactionToLoss(error, interrupted)) {
             loss.addSuppressed(error);
             return loss;
         }
@@ -136,17 +137,19 @@ final class Scope {
         return null;
     }
 
-    private static Stream<Throwable> causes(Throwable error) {
+    static Stream<Throwable> causes(Throwable error) {
         return Stream.iterate(error, cause -> cause != null, Throwable::getCause).limit(MAX_CAUSES);
     }
 
-    private static boolean isReactionToLoss(Throwable error) {
+    private static boolean isReactionToLoss(Throwable error, boolean interrupted) {
         return causes(error).anyMatch(cause -> cause instanceof LockLostException
                 || cause instanceof StaleFenceException
                 || cause instanceof CancelledException
                 || cause instanceof CancellationException
                 || cause instanceof InterruptedException
                 || cause instanceof InterruptedIOException
-                || cause instanceof ClosedByInterruptException);
+                || cause instanceof ClosedByInterruptException
+                // An interrupt closes a virtual thread's socket, which reports no special exception.
+                || (interrupted && cause instanceof SocketException));
     }
 }

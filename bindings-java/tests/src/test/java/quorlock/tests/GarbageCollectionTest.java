@@ -23,13 +23,27 @@ class GarbageCollectionTest extends ServerTest {
     }
 
     @Test
-    void aCollectedLeaseIsReportedButNotReleased() {
-        CompletableFuture<LostReason> lost = client.lock("job").acquire().lost();
-        collectUntil("the loss is reported", lost::isDone);
-        assertEquals(LostReason.EXPIRED, lost.join());
-        assertEquals(1, client.stats().abandoned());
+    void aCollectedLeaseIsCountedButNotReleased() {
+        assertTrue(client.lock("job").acquire().held());
+        collectUntil("the lease is collected", () -> client.stats().abandoned() == 1);
         client.close();
         assertTrue(testbed.isHeld("job"));
+    }
+
+    @Test
+    void aLeadersLeaseAndAWatchedOneAreNotCollectedWhileTheyAreHeld() {
+        assertTrue(client.election("blocking").campaign().held());
+        assertTrue(client.election("async").campaignAsync().join().held());
+        CompletableFuture<LostReason> lost = client.lock("watched").acquire().lost();
+        for (int witnesses = 1; witnesses <= 2; witnesses++) {
+            int expected = witnesses;
+            assertTrue(client.lock("witness " + witnesses).acquire().held());
+            collectUntil("a later lease is collected", () -> client.stats().abandoned() >= expected);
+        }
+        assertEquals(3, client.stats().holding());
+        assertFalse(lost.isDone());
+        client.closeAsync(Duration.ZERO).join();
+        assertEquals(LostReason.CLOSED, lost.join());
     }
 
     @Test

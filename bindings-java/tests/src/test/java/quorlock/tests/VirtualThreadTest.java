@@ -4,6 +4,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.File;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
@@ -15,6 +20,7 @@ import org.junit.jupiter.api.Timeout;
 import quorlock.Client;
 import quorlock.Lease;
 import quorlock.Lock;
+import quorlock.LockLostException;
 
 class VirtualThreadTest extends ServerTest {
     /** Runs on Java 21 or later, which this module does not compile for. */
@@ -37,6 +43,8 @@ class VirtualThreadTest extends ServerTest {
             }
             System.out.println("counter " + counter);
 
+            System.out.println("reading " + threads.submit(() -> loseWhileReading(client)).get());
+
             // The threads share one carrier, which must not make one the owner of another's lease.
             Lock reentrant = client.lock("owned").reentrant(true);
             Lease lease = threads.submit(reentrant::acquire).get();
@@ -44,6 +52,15 @@ class VirtualThreadTest extends ServerTest {
             threads.submit(() -> client.close()).get();
             System.out.println("lost " + lease.lostReason().orElseThrow());
             Runtime.getRuntime().halt(0); // an exit would release the lease, whose thread has ended
+        }
+
+        private static String loseWhileReading(Client client) throws IOException {
+            try (ServerSocket silent = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+                    Socket socket = new Socket(silent.getInetAddress(), silent.getLocalPort())) {
+                return client.lock("read").maxHold(Duration.ofSeconds(2)).call(lease -> "byte " + socket.getInputStream().read());
+            } catch (LockLostException lost) {
+                return lost.reason() + " " + lost.getSuppressed()[0].getClass().getSimpleName();
+            }
         }
 
         private static int increment(Lease lease) throws InterruptedException {
@@ -67,6 +84,7 @@ class VirtualThreadTest extends ServerTest {
         try (Jvm jvm = new Jvm(java, List.of("-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1",
                 "-cp", classPath, Program.class.getName(), url))) {
             assertEquals("10000", jvm.awaitLine("counter "));
+            assertEquals("MAX_HOLD SocketException", jvm.awaitLine("reading "));
             assertEquals("false", jvm.awaitLine("entered "));
             assertEquals("CLOSED", jvm.awaitLine("lost "));
             jvm.awaitExit(0);
