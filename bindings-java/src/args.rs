@@ -78,13 +78,18 @@ macro_rules! arguments {
 arguments! { name;
     bool { Value::Boolean(value) => Ok(value), }
     f64 { Value::Double(value) => Ok(value), }
+    i64 { Value::Long(value) => Ok(value), }
     u32 { Value::Long(value) => value.try_into().map_err(|_| Error::invalid(name, value, "must not be negative")), }
     u64 { Value::Long(value) => value.try_into().map_err(|_| Error::invalid(name, value, "must not be negative")), }
     String {
         Value::String(text) => Ok(text),
         Value::MalformedString(text) => Err(malformed(name, &text)),
     }
-    Box<[u8]> { Value::Bytes(bytes) => Ok(bytes.into()), }
+    Box<[u8]> {
+        Value::Bytes(bytes) => Ok(bytes.into()),
+        Value::String(text) => Ok(text.into_bytes().into()),
+        Value::MalformedString(text) => Err(malformed(name, &text)),
+    }
     Duration { Value::Double(ms) => duration(name, ms, Unit::Milliseconds), }
     Wait {
         Value::Double(f64::INFINITY) => Ok(Wait::Forever),

@@ -26,6 +26,7 @@ impl From<Error> for Value {
             error.attempts(),
             error.elapsed(),
             error.outcome().map(|outcome| outcome.name()),
+            error.transaction_outcome().map(|outcome| outcome.name()),
             error.lost_reason().map(|reason| reason.name()),
             error.current_fence(),
         ]
@@ -44,7 +45,7 @@ fn exception(error: &Error) -> &'static str {
         ErrorKind::Invalid => "InvalidArgument",
         ErrorKind::Closed => "Closed",
         ErrorKind::Cancelled => "Cancelled",
-        // Only transactions have conflicts, and Java has none.
-        ErrorKind::Internal | ErrorKind::Conflict => "Internal",
+        ErrorKind::Conflict => "Conflict",
+        ErrorKind::Internal => "Internal",
     }
 }

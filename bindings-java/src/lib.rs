@@ -7,6 +7,7 @@
 //! Native code never calls Java. A thread that enters the JVM stops during garbage collection, which would stop the renewals too.
 
 mod args;
+mod atomic;
 mod calls;
 mod client;
 mod credentials;
@@ -22,6 +23,7 @@ mod operations;
 mod rate_limit;
 mod run_once;
 mod scheduled;
+mod sql;
 mod stats;
 mod value;
 

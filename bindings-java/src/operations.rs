@@ -3,8 +3,8 @@
 use crate::args::{Args, mismatch};
 use crate::calls::{self, Work};
 use crate::value::{Value, list};
-use crate::{client, credentials, election, events, fence_gate, handles, inspect, lease, lock};
-use crate::{rate_limit, run_once, scheduled, stats};
+use crate::{atomic, client, credentials, election, events, fence_gate, handles, inspect, lease, lock};
+use crate::{rate_limit, run_once, scheduled, sql, stats};
 use quorlock::{Result, bridge};
 
 /// Runs an operation that needs no server, or starts one that does.
@@ -39,6 +39,19 @@ pub fn invoke(mut args: Args) -> Result<Value> {
         "rateLimit.takeLocal" => rate_limit::take_local(args)?,
         "fenceGate.create" => fence_gate::create(args)?,
         "fenceGate.admit" => fence_gate::admit(args)?.into(),
+        "transaction.create" => atomic::create_transaction(args)?,
+        "transaction.queue" => atomic::queue(args)?.into(),
+        "replacement.create" => atomic::create_replacement(args)?,
+        "sql.createTable" => sql::create_table(args)?,
+        "sql.prune" => sql::prune(args)?,
+        "sql.recordOutcome" => sql::record_outcome(args)?.into(),
+        "claim.create" => sql::create_claim(args)?,
+        "claim.statement" => sql::claim_statement(args)?,
+        "claim.succeeded" => sql::claim_succeeded(args)?.into(),
+        "claim.failed" => sql::claim_failed(args)?.into(),
+        "claim.finish" => sql::finish_claim(args)?.into(),
+        "block.describe" => sql::describe_block(args)?,
+        "block.failed" => sql::block_failed(args)?,
         _ => return Err(mismatch("operation")),
     })
 }
@@ -93,6 +106,19 @@ fn prepare(args: &mut Args) -> Result<Work> {
         "rateLimit.giveBack" => rate_limit::give_back,
         "rateLimit.peek" => rate_limit::peek,
         "rateLimit.reset" => rate_limit::reset,
+        "atomic.compareAndSet" => atomic::compare_and_set,
+        "atomic.decrement" => atomic::decrement,
+        "atomic.increment" => atomic::increment,
+        "atomic.transfer" => atomic::transfer,
+        "atomic.fencedSet" => atomic::fenced_set,
+        "atomic.fencedUpdate" => atomic::fenced_update,
+        "transaction.attempt" => atomic::attempt,
+        "transaction.read" => atomic::read,
+        "transaction.commit" => atomic::commit,
+        "transaction.abort" => atomic::abort,
+        "replacement.add" => atomic::add,
+        "replacement.commit" => atomic::commit_replacement,
+        "replacement.discard" => atomic::discard_replacement,
         _ => return Err(mismatch("operation")),
     };
     operation(args)

@@ -101,6 +101,7 @@ conversions! {
     () => |()| Value::Null,
     bool => |value| Value::Boolean(value),
     i32 => |value| Value::Long(value.into()),
+    i64 => |value| Value::Long(value),
     u32 => |value| Value::Long(value.into()),
     u64 => |value| Value::Long(value.try_into().unwrap_or(i64::MAX)),
     String => |value| Value::String(value),

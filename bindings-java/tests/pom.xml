@@ -9,12 +9,12 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorlock-tests</artifactId>
-  <description>Tests of what only Java has: interrupts, futures, garbage collection, exits and class loaders</description>
+  <description>Tests of what only Java has: interrupts, futures, garbage collection, exits, class loaders and JDBC</description>
 
   <dependencies>
     <dependency>
       <groupId>quorlock</groupId>
-      <artifactId>quorlock</artifactId>
+      <artifactId>quorlock-locks</artifactId>
       <version>${project.version}</version>
       <scope>test</scope>
     </dependency>
@@ -28,6 +28,30 @@
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
       <version>${junit.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.postgresql</groupId>
+      <artifactId>postgresql</artifactId>
+      <version>42.7.15</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.mysql</groupId>
+      <artifactId>mysql-connector-j</artifactId>
+      <version>26.10.0</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.mariadb.jdbc</groupId>
+      <artifactId>mariadb-java-client</artifactId>
+      <version>3.5.11</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.xerial</groupId>
+      <artifactId>sqlite-jdbc</artifactId>
+      <version>3.54.1.0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -263,7 +263,7 @@ impl Claim {
 }
 
 const MISSING_TABLE: &str = "the table quorlock_fences does not exist; create it in a migration, or with create_fence_table(db) in Python, \
-    createFenceTable(db) in Node.js or sql::create_table_statement in Rust";
+    createFenceTable(db) in Node.js and Java, or sql::create_table_statement in Rust";
 const LOCK_TIMEOUT: &str = "timed out waiting for another transaction that has locked quorlock_fences; an earlier holder may be frozen, \
     or an outer transaction of this lease is open on another connection";
 const CONFLICT: &str =

@@ -4,11 +4,16 @@ package quorlock;
 public final class CancelledException extends QuorlockException {
     private static final long serialVersionUID = 1;
 
+    /** Creates an exception without details, as for a mock in a test. */
+    public CancelledException(String message) {
+        this(new Details(message));
+    }
+
     CancelledException(Details details) {
         super(details);
     }
 
     static CancelledException interrupted() {
-        return new CancelledException(new Details("the call was cancelled because its thread was interrupted"));
+        return new CancelledException("the call was cancelled because its thread was interrupted");
     }
 }

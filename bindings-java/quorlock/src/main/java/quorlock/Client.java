@@ -97,6 +97,11 @@ public final class Client implements AutoCloseable {
         return new RateLimit(Native.call("rateLimit.create", handle, name, Errors.notNull("rate", rate).arguments()), handle, name);
     }
 
+    /** Returns the atomic updates of Redis values. They need a client with one Redis or Valkey URL. */
+    public Atomic atomic() {
+        return new Atomic(handle);
+    }
+
     /**
      * Takes over a lease that {@link Lease#export} has returned, in any process and language.
      *

@@ -4,6 +4,11 @@ package quorlock;
 public final class DeadlockException extends LockBusyException {
     private static final long serialVersionUID = 1;
 
+    /** Creates an exception without details, as for a mock in a test. */
+    public DeadlockException(String message) {
+        this(new Details(message));
+    }
+
     DeadlockException(Details details) {
         super(details);
     }

@@ -30,11 +30,13 @@ final class Errors {
                 fields.list(Errors::readServer),
                 fields.integer(),
                 fields.duration(),
-                fields.optional(it -> it.constant(QuorlockException.Outcome.class)).orElse(null));
+                fields.optional(it -> it.constant(QuorlockException.Outcome.class)).orElse(null),
+                fields.optional(it -> it.constant(TransactionOutcome.class)).orElse(null));
         Optional<LostReason> reason = fields.optional(it -> it.constant(LostReason.class));
         return switch (kind) {
             case "LockBusy" -> new LockBusyException(details);
             case "Deadlock" -> new DeadlockException(details);
+            case "Conflict" -> new ConflictException(details);
             case "LockLost" -> new LockLostException(details, reason.orElse(LostReason.TAKEN));
             case "Unavailable" -> new UnavailableException(details);
             case "StaleFence" -> new StaleFenceException(details, fields.number());
@@ -52,7 +54,7 @@ final class Errors {
     }
 
     static InvalidArgumentException invalid(String parameter, String value, String reason) {
-        return new InvalidArgumentException(new QuorlockException.Details(parameter + " = " + value + ": " + reason));
+        return new InvalidArgumentException(parameter + " = " + value + ": " + reason);
     }
 
     /** Checks an argument that the native library does not see. */
@@ -66,7 +68,19 @@ final class Errors {
     /** Like {@link #notNull}, for a method that reports its errors through a future. */
     static <T extends @Nullable Object> CompletableFuture<T> ifNotNull(
             String parameter, @Nullable Object value, Supplier<CompletableFuture<T>> start) {
-        return value == null ? CompletableFuture.failedFuture(invalid(parameter, "null", "must not be null")) : start.get();
+        return Errors.<T>inFuture(() -> {
+            notNull(parameter, value);
+            return start.get();
+        });
+    }
+
+    /** Reports an error in the arguments through the future, like every other error of an asynchronous method. */
+    static <T extends @Nullable Object> CompletableFuture<T> inFuture(Supplier<CompletableFuture<T>> start) {
+        try {
+            return start.get();
+        } catch (QuorlockException error) {
+            return CompletableFuture.failedFuture(error);
+        }
     }
 
     /** Copies a collection that the caller may change. The native library reports a null list or element. */

@@ -4,7 +4,8 @@ package quorlock;
 public final class InternalException extends QuorlockException {
     private static final long serialVersionUID = 1;
 
-    InternalException(String message) {
+    /** Creates an exception without details, as for a mock in a test. */
+    public InternalException(String message) {
         super(new Details(message));
     }
 }

@@ -1,8 +1,17 @@
 package quorlock;
 
-/** An argument or option is invalid, and nothing was sent. The message names it. */
+/**
+ * An argument or option is invalid, and nothing was sent. The message names it.
+ *
+ * <p>A fenced transaction also throws this if its body has ended the transaction. Its statements may then have committed.
+ */
 public final class InvalidArgumentException extends QuorlockException {
     private static final long serialVersionUID = 1;
+
+    /** Creates an exception without details, as for a mock in a test. */
+    public InvalidArgumentException(String message) {
+        this(new Details(message));
+    }
 
     InvalidArgumentException(Details details) {
         super(details);

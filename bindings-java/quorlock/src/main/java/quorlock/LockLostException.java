@@ -6,6 +6,11 @@ public final class LockLostException extends QuorlockException {
 
     private final LostReason reason;
 
+    /** Creates an exception without further details, as for a mock in a test. */
+    public LockLostException(String message, LostReason reason) {
+        this(new Details(message), Errors.notNull("reason", reason));
+    }
+
     LockLostException(Details details, LostReason reason) {
         super(details);
         this.reason = reason;

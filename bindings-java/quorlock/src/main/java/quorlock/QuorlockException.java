@@ -39,10 +39,11 @@ public abstract sealed class QuorlockException extends RuntimeException
             List<ServerReport> servers,
             int attempts,
             Duration elapsed,
-            @Nullable Outcome outcome)
+            @Nullable Outcome outcome,
+            @Nullable TransactionOutcome transactionOutcome)
             implements Serializable {
         Details(String message) {
-            this(message, null, null, List.of(), 0, Duration.ZERO, null);
+            this(message, null, null, List.of(), 0, Duration.ZERO, null, null);
         }
     }
 
@@ -79,5 +80,10 @@ public abstract sealed class QuorlockException extends RuntimeException
     /** Returns whether the call has taken effect, if it was a write. */
     public Optional<Outcome> outcome() {
         return Optional.ofNullable(details.outcome());
+    }
+
+    /** Returns what became of the lease's last {@linkplain Sql fenced transaction}, if the error is about a lease that has had one. */
+    public Optional<TransactionOutcome> transactionOutcome() {
+        return Optional.ofNullable(details.transactionOutcome());
     }
 }

@@ -4,6 +4,11 @@ package quorlock;
 public final class ServerRefusedException extends QuorlockException {
     private static final long serialVersionUID = 1;
 
+    /** Creates an exception without details, as for a mock in a test. */
+    public ServerRefusedException(String message) {
+        this(new Details(message));
+    }
+
     ServerRefusedException(Details details) {
         super(details);
     }

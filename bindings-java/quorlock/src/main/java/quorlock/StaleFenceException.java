@@ -6,6 +6,11 @@ public final class StaleFenceException extends QuorlockException {
 
     private final long currentFence;
 
+    /** Creates an exception without further details, as for a mock in a test, or for your own check of a token. */
+    public StaleFenceException(String message, long currentFence) {
+        this(new Details(message), currentFence);
+    }
+
     StaleFenceException(Details details, long currentFence) {
         super(details);
         this.currentFence = currentFence;

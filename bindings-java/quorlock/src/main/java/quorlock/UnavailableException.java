@@ -4,6 +4,11 @@ package quorlock;
 public final class UnavailableException extends QuorlockException {
     private static final long serialVersionUID = 1;
 
+    /** Creates an exception without details, as for a mock in a test. */
+    public UnavailableException(String message) {
+        this(new Details(message));
+    }
+
     UnavailableException(Details details) {
         super(details);
     }

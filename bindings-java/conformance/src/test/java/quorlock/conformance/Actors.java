@@ -42,7 +42,8 @@ final class Actors implements AutoCloseable {
         Client client = deployment.createClient(options);
         clients.add(client);
         return new Actor(client, List.of(new LockSteps(), new LeaseSteps(), new ClientSteps(), new ElectionSteps(), new RunOnceSteps(),
-                new ScheduledSteps(), new RateLimitSteps(), new FenceGateSteps()));
+                new ScheduledSteps(), new RateLimitSteps(), new FenceGateSteps(), new AtomicSteps(), new TransactionSteps(deployment),
+                new ReplaceSteps(deployment)));
     }
 
     /** Returns the step's call, which any thread may run. This creates the actor's client if necessary. */

@@ -25,6 +25,13 @@ final class Arguments {
         return unread.isEmpty() ? Optional.empty() : Optional.of(next());
     }
 
+    /** Returns all words that are left. Read the options before these. */
+    List<String> rest() {
+        List<String> rest = List.copyOf(unread);
+        unread.clear();
+        return rest;
+    }
+
     boolean flag(String word) {
         return unread.remove(word);
     }

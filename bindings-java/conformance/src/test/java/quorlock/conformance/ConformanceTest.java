@@ -40,10 +40,9 @@ final class ConformanceTest {
     @TestFactory
     @Execution(ExecutionMode.CONCURRENT)
     List<DynamicNode> scenarios() throws IOException {
-        Map<String, String> notInJava = ScenarioFile.exclusions("not_in_java.txt");
         Map<String, String> notOnACluster = ScenarioFile.exclusions("not_on_a_cluster.txt");
         Map<String, String> notOnBackends = ScenarioFile.exclusions("not_on_stores.txt");
-        List<ScenarioFile> files = ScenarioFile.all().stream().filter(file -> !notInJava.containsKey(file.name())).toList();
+        List<ScenarioFile> files = ScenarioFile.all();
 
         List<DynamicNode> suites = new ArrayList<>();
         for (String backend : BACKENDS) {

@@ -15,8 +15,10 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import quorlock.CancelledException;
 import quorlock.ClosedException;
+import quorlock.ConflictException;
 import quorlock.InternalException;
 import quorlock.InvalidArgumentException;
 import quorlock.Lease;
@@ -39,6 +41,7 @@ final class Expectation {
             "invalid", InvalidArgumentException.class,
             "closed", ClosedException.class,
             "stale", StaleFenceException.class,
+            "conflict", ConflictException.class,
             "internal", InternalException.class,
             "cancelled", CancelledException.class);
 
@@ -67,6 +70,7 @@ final class Expectation {
     private void checkResult(String expected) {
         if (outcome.error() != null && ERRORS.containsKey(expected)) {
             assertInstanceOf(ERRORS.get(expected), outcome.error(), outcome.error().getMessage());
+            assertEquals(expected.equals("conflict"), outcome.error() instanceof ConflictException, outcome.error().getMessage());
         } else if (outcome.success() instanceof Duration duration) {
             assertInRange(expected, duration.toMillis());
         } else {
@@ -88,6 +92,7 @@ final class Expectation {
                 assertTrue(outcome.fence() > earlier, outcome.fence() + " is not above " + earlier);
             }
             case "in=" -> assertInRange(expected, outcome.elapsed().toMillis());
+            case "attempts=" -> assertEquals(Integer.parseInt(expected), outcome.attempts());
             default -> checkErrorPart(matcher.group(1), expected, outcome.failure());
         }
     }
@@ -95,17 +100,20 @@ final class Expectation {
     private static void checkErrorPart(String part, String expected, QuorlockException error) {
         String message = error.getMessage();
         switch (part) {
-            case "text=" -> assertTrue(message.contains(expected) || message.contains(camelCase(expected)), message);
+            case "text=" -> assertTrue(spellings(expected).anyMatch(message::contains), message);
             case "hides=" -> assertFalse(everythingShown(error).contains(expected), everythingShown(error));
             case "outcome=" -> assertEquals(Optional.of(expected), error.outcome().map(it -> Words.of(it).replace('_', ' ')), message);
-            case "attempts=" -> assertEquals(Integer.parseInt(expected), error.attempts(), message);
             case "servers=" -> assertEquals(Integer.parseInt(expected), error.servers().size(), message);
             case "cause=" -> assertTrue(error.servers().stream().anyMatch(it -> it.cause().contains(expected)), error.servers().toString());
             default -> throw new IllegalArgumentException("unknown part: " + part);
         }
     }
 
-    /** Java's messages spell {@code max_hold} as {@code maxHold}. */
+    /** Java's messages spell {@code max_hold} as {@code maxHold}. A scenario may name only its second word. */
+    private static Stream<String> spellings(String text) {
+        return Stream.of(text, camelCase(text), camelCase("max_" + text));
+    }
+
     private static String camelCase(String text) {
         return UNDERSCORE.matcher(text).replaceAll(match -> match.group(1).toUpperCase(Locale.ROOT));
     }

@@ -38,6 +38,10 @@ record Outcome(@Nullable Object value, @Nullable QuorlockException error, Durati
         return error;
     }
 
+    int attempts() {
+        return value instanceof TransactionSteps.Result transaction ? transaction.attempts() : failure().attempts();
+    }
+
     long fence() {
         if (error instanceof StaleFenceException stale) {
             return stale.currentFence();

@@ -27,7 +27,7 @@ record ScenarioFile(String name, List<String> lines) {
         return files;
     }
 
-    /** Reads a list such as not_in_java.txt, and maps each scenario's name to the rest of its line. */
+    /** Reads a list such as not_on_stores.txt, and maps each scenario's name to the rest of its line. */
     static Map<String, String> exclusions(String list) throws IOException {
         return Files.readAllLines(FOLDER.resolve(list)).stream()
                 .filter(ScenarioFile::hasContent)

@@ -1,0 +1,56 @@
+package quorlock;
+
+import java.sql.SQLException;
+import java.time.Duration;
+import java.util.Optional;
+import org.jspecify.annotations.Nullable;
+
+/** One run of the claim that fences a transaction. The core supplies the statements and interprets their results. */
+final class Claim {
+    private final Database database;
+    private final Lease lease;
+    private final Handle claim;
+
+    private Claim(Database database, Lease lease, @Nullable Object... options) {
+        this.database = database;
+        this.lease = lease;
+        claim = new Handle(Native.call("claim.create", lease.handle, database.dialect, options).id(), null);
+    }
+
+    static Claim inOpenTransaction(Database database, Lease lease, @Nullable Duration waitTime, @Nullable Duration idleTimeout) {
+        return new Claim(database, lease, waitTime, idleTimeout, false, false);
+    }
+
+    /** Prepares a claim that also sets the savepoint of a {@link SqlBlock}. Nothing is sent yet. */
+    static Claim forBlock(Database database, Lease lease, @Nullable Duration waitTime, @Nullable Duration idleTimeout) throws SQLException {
+        return new Claim(database, lease, waitTime, idleTimeout, !database.isAlwaysInTransaction(), true);
+    }
+
+    /** Returns only if the transaction is fenced. */
+    void run() throws SQLException {
+        try {
+            SQLException unexpected = null;
+            while (true) {
+                Fields next = Native.call("claim.statement", claim).fields();
+                Optional<String> statement = next.optional(Fields::string);
+                if (statement.isEmpty()) {
+                    break;
+                }
+                try {
+                    Native.call("claim.succeeded", claim, database.query(statement.get(), next.list(Fields::string)));
+                } catch (SQLException error) {
+                    if (!Native.call("claim.failed", claim, database.code(error), Database.message(error)).bool() && unexpected == null) {
+                        unexpected = error;
+                    }
+                }
+            }
+            if (unexpected != null) {
+                throw unexpected;
+            }
+            Native.call("claim.finish", claim, lease.handle);
+            lease.mustOutlastCommit = false;
+        } finally {
+            claim.free();
+        }
+    }
+}

@@ -1,0 +1,19 @@
+package quorlock;
+
+/**
+ * A transaction overlaps with another one, and has written nothing. Retry the whole transaction.
+ *
+ * <p>It is a {@link LockBusyException}, so a {@code switch} that covers the direct subclasses of {@link QuorlockException} covers it too.
+ */
+public final class ConflictException extends LockBusyException {
+    private static final long serialVersionUID = 1;
+
+    /** Creates an exception without details, as for a mock in a test. */
+    public ConflictException(String message) {
+        this(new Details(message));
+    }
+
+    ConflictException(Details details) {
+        super(details);
+    }
+}

@@ -1,0 +1,32 @@
+package quorlock;
+
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+
+/** Converts the arguments of a Redis command to strings and byte arrays. */
+final class Words {
+    private Words() {}
+
+    static Object of(String parameter, @Nullable Object word) {
+        if (word instanceof String || word instanceof byte[]) {
+            return word;
+        }
+        if (word instanceof Number) {
+            return word.toString();
+        }
+        throw Errors.invalid(parameter, describe(word), "must be a String, a byte[] or a Number");
+    }
+
+    static List<Object> all(String parameter, @Nullable Object @Nullable [] words) {
+        List<Object> converted = new ArrayList<>();
+        Arrays.asList(Errors.notNull(parameter, words)).forEach(word -> converted.add(of(parameter + "[" + converted.size() + "]", word)));
+        return converted;
+    }
+
+    /** Shows only the class, because a value may be a secret. */
+    static String describe(@Nullable Object value) {
+        return value == null ? "null" : "an instance of " + value.getClass().getName();
+    }
+}

@@ -1,0 +1,88 @@
+package quorlock.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.OptionalLong;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import quorlock.Atomic;
+import quorlock.ClosedException;
+import quorlock.InvalidArgumentException;
+import quorlock.Replacement;
+import quorlock.Reply;
+import quorlock.Transaction;
+import quorlock.testbed.Await;
+
+/** What the conformance scenarios do not cover: Java's types, interrupts and futures. */
+class AtomicTest extends ServerTest {
+    @Test
+    void concurrentTransactionsOfTwoClientsLoseNoUpdate() {
+        List<CompletableFuture<Long>> results = IntStream.range(0, 100)
+                .mapToObj(i -> (i % 2 == 0 ? client : other).atomic().transaction(List.of("n")).waitTime(TTL).maxAttempts(10_000)
+                        .callAsync(tx -> tx.getAsync("n").thenApply(value -> {
+                            long next = Long.parseLong(value.orElse("0")) + 1;
+                            tx.queue("SET", "n", next);
+                            return next;
+                        })))
+                .toList();
+        assertEquals(100, results.stream().map(CompletableFuture::join).distinct().count());
+        assertTrue(client.atomic().compareAndSet("n", "100", null));
+    }
+
+    @Test
+    void aCancelledTransactionWritesNothingAndFreesItsKey() {
+        CompletableFuture<Transaction.Attempt> started = new CompletableFuture<>();
+        CompletableFuture<String> work = new CompletableFuture<>();
+        Transaction transaction = client.atomic().transaction(List.of("k"));
+        CompletableFuture<String> result = transaction.callAsync(tx -> {
+            tx.queue("SET", "k", "late");
+            started.complete(tx);
+            return work;
+        });
+        Transaction.Attempt attempt = started.join();
+        result.cancel(false);
+        work.complete("done");
+        assertEquals(Optional.empty(), transaction.call(tx -> tx.get("k")));
+        assertThrows(ClosedException.class, () -> attempt.queue("SET", "k", "later"));
+    }
+
+    @Test
+    void anInterruptDoesNotHideWhetherAWriteWasApplied() {
+        Thread.currentThread().interrupt();
+        assertEquals(OptionalLong.of(-3), client.atomic().decrementIfAtLeast("n", 3, Long.MIN_VALUE, 0, null));
+        assertTrue(Thread.interrupted());
+    }
+
+    @Test
+    void aReplacementReportsProgressAndASourcesErrorKeepsTheOldValue() {
+        List<Long> sizes = new ArrayList<>();
+        Replacement list = client.atomic().replace("list", Replacement.Kind.LIST);
+        assertEquals(1500, list.progress(sizes::add).with(IntStream.range(0, 1500).boxed().toList()));
+        assertEquals(1500, sizes.get(sizes.size() - 1));
+        Iterable<Integer> failing = IntStream.range(0, 3000).map(i -> 1 / (2500 - i)).boxed()::iterator;
+        assertThrows(ArithmeticException.class, () -> joinOrThrow(list.withAsync(failing)));
+        assertEquals("1500", testbed.ask("cmd 0 LLEN list"));
+        Await.until("the temporary key is deleted", () -> testbed.ask("cmd 0 KEYS *shadow*").equals("[]"));
+
+        client.atomic().replace("ranking", Replacement.Kind.SORTED_SET).with(Map.of("Ada", 1.5f, "Grace", 1e21).entrySet());
+        assertEquals("1.5", client.atomic().transaction(List.of("ranking")).call(tx -> tx.read("ZSCORE", "ranking", "Ada").text()));
+    }
+
+    @Test
+    void aValueOfAnotherTypeIsNamedButNotShown() {
+        Atomic atomic = client.atomic();
+        CompletableFuture<Reply> update = atomic.fencedUpdateAsync(List.of("k"), 1, "return 1", "a", new StringBuilder("secret"));
+        assertEquals("args[1] = an instance of java.lang.StringBuilder: must be a String, a byte[] or a Number",
+                assertThrows(InvalidArgumentException.class, () -> joinOrThrow(update)).getMessage());
+        assertThrows(InvalidArgumentException.class, () -> atomic.replace("k", Replacement.Kind.HASH).with(List.of("field", "value")));
+        assertThrows(InvalidArgumentException.class, () -> atomic.compareAndSet("k", null, "half of a pair: \ud83d"));
+        assertThrows(IllegalStateException.class, () -> atomic.fencedUpdate(List.of("k"), 1, "return 1").text());
+    }
+}

@@ -1,0 +1,231 @@
+package quorlock.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.nio.file.Path;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.ResultSet;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.atomic.AtomicReference;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.io.TempDir;
+import org.junit.jupiter.params.ParameterizedClass;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+import quorlock.Client;
+import quorlock.ConflictException;
+import quorlock.FencedTransaction;
+import quorlock.InvalidArgumentException;
+import quorlock.Lease;
+import quorlock.LockBusyException;
+import quorlock.LockLostException;
+import quorlock.ServerRefusedException;
+import quorlock.Sql;
+import quorlock.StaleFenceException;
+import quorlock.Task;
+import quorlock.TransactionOutcome;
+import quorlock.testbed.Jdbc;
+import quorlock.testbed.Testbed;
+
+/** Fenced transactions through each JDBC driver. */
+@Timeout(300)
+@ParameterizedClass
+@ValueSource(strings = {"postgresql", "mysql", "mariadb", "sqlite"})
+class FencedTransactionTest {
+    private static final Map<String, Testbed> SERVERS = new HashMap<>();
+
+    /** The user may not drop a table, so only each server's first test sees one that is missing. */
+    private static final Set<String> HAVE_TABLES = new HashSet<>();
+
+    private final String driver;
+    private final Client client = Client.builder("memory://" + UUID.randomUUID()).ttl(Duration.ofHours(1)).build();
+    private final Lease lease = client.lock("stock").acquire();
+    private Connection db;
+    private Connection other;
+
+    FencedTransactionTest(String driver) {
+        this.driver = driver;
+    }
+
+    @BeforeEach
+    void connect(@TempDir Path folder) throws SQLException {
+        String url = driver.equals("sqlite")
+                ? "jdbc:sqlite:" + folder.resolve("shop.db") + "?journal_mode=WAL"
+                : Jdbc.url(driver, SERVERS.computeIfAbsent(driver, key -> new Testbed(key.replace("mariadb", "mysql"))).ask("servers 1"));
+        db = DriverManager.getConnection(url);
+        other = DriverManager.getConnection(url);
+        if (driver.equals("sqlite") || HAVE_TABLES.add(driver)) {
+            String message = assertThrows(ServerRefusedException.class, () -> Sql.fencedTransaction(db, lease).run(it -> {})).getMessage();
+            assertTrue(message.contains("createFenceTable"), message);
+            execute(db, "CREATE TABLE stock (id INT PRIMARY KEY, n INT)");
+        }
+        Sql.createFenceTable(db);
+        execute(db, "DELETE FROM quorlock_fences");
+        execute(db, "DELETE FROM stock");
+        execute(db, "INSERT INTO stock VALUES (1, 10)");
+    }
+
+    @AfterEach
+    void disconnect() throws SQLException {
+        db.close();
+        other.close();
+        client.close();
+    }
+
+    @AfterAll
+    static void stopServers() {
+        SERVERS.values().forEach(Testbed::close);
+        SERVERS.clear();
+    }
+
+    private static void execute(Connection connection, String sql) throws SQLException {
+        try (Statement statement = connection.createStatement()) {
+            statement.execute(sql);
+        }
+    }
+
+    private static int stock(Connection connection) throws SQLException {
+        try (Statement statement = connection.createStatement(); ResultSet rows = statement.executeQuery("SELECT n FROM stock")) {
+            assertTrue(rows.next());
+            return rows.getInt(1);
+        }
+    }
+
+    private static void decrement(Connection connection) throws SQLException {
+        execute(connection, "UPDATE stock SET n = " + (stock(connection) - 1));
+    }
+
+    /** The former holder does not notice. */
+    private Lease successor() {
+        client.breakLock("stock");
+        return client.lock("stock").acquire();
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void itCommitsOrRollsBackAndKeepsTheAutocommitMode(boolean autoCommit) throws SQLException {
+        db.setAutoCommit(autoCommit);
+        FencedTransaction transaction = Sql.fencedTransaction(db, lease);
+        assertEquals(Optional.empty(), transaction.outcome());
+        transaction.run(FencedTransactionTest::decrement);
+        assertEquals(Optional.of(TransactionOutcome.COMMITTED), transaction.outcome());
+        assertThrows(IOException.class, () -> transaction.run(connection -> {
+            decrement(connection);
+            throw new IOException();
+        }));
+        assertEquals(Optional.of(TransactionOutcome.ROLLED_BACK), transaction.outcome());
+        assertEquals(9, stock(other));
+        assertEquals(autoCommit, db.getAutoCommit());
+    }
+
+    @Test
+    void aFormerHolderIsRejectedBeforeItsBodyRuns() throws SQLException {
+        Lease next = successor();
+        Sql.fencedTransaction(other, next).run(FencedTransactionTest::decrement);
+        StaleFenceException stale =
+                assertThrows(StaleFenceException.class, () -> Sql.fencedTransaction(db, lease).run(FencedTransactionTest::decrement));
+        assertEquals(next.fence(), stale.currentFence());
+        assertEquals(9, stock(db));
+    }
+
+    @Test
+    void theNextHolderWaitsForAnOpenTransactionAndTheLossReportsItsCommit() throws SQLException {
+        AtomicReference<Lease> next = new AtomicReference<>();
+        Sql.fencedTransaction(db, lease).run(connection -> {
+            next.set(successor());
+            FencedTransaction early = Sql.fencedTransaction(other, next.get()).waitTime(Duration.ofMillis(100));
+            assertEquals(LockBusyException.class, assertThrows(LockBusyException.class, () -> early.run(it -> {})).getClass());
+            decrement(connection);
+        });
+        Sql.fencedTransaction(other, next.get()).run(FencedTransactionTest::decrement);
+        assertEquals(8, stock(db));
+        assertEquals(Optional.of(TransactionOutcome.COMMITTED), assertThrows(LockLostException.class, lease::close).transactionOutcome());
+    }
+
+    @Test
+    void aCommitInsideTheBodyIsReportedAndWhatFollowsIsRolledBack() throws SQLException {
+        FencedTransaction transaction = Sql.fencedTransaction(db, lease);
+        assertThrows(InvalidArgumentException.class, () -> transaction.run(connection -> {
+            decrement(connection);
+            connection.commit();
+            decrement(connection);
+        }));
+        assertEquals(Optional.of(TransactionOutcome.UNKNOWN), transaction.outcome());
+        assertEquals(9, stock(other));
+    }
+
+    @Test
+    void aCaughtErrorNeverLooksLikeACommit() throws SQLException {
+        Task<Connection, SQLException> body = connection -> {
+            decrement(connection);
+            assertThrows(SQLException.class, () -> execute(connection, "INSERT INTO stock VALUES (1, 0)"));
+        };
+        if (driver.equals("postgresql")) {
+            assertThrows(ServerRefusedException.class, () -> Sql.fencedTransaction(db, lease).run(body));
+            assertEquals(10, stock(other));
+        } else {
+            Sql.fencedTransaction(db, lease).run(body);
+            assertEquals(9, stock(other));
+        }
+    }
+
+    @Test
+    void aClaimNeedsAnOpenTransactionWithACurrentSnapshot() throws SQLException {
+        assertThrows(InvalidArgumentException.class, () -> Sql.claimFence(db, lease));
+        Sql.fencedTransaction(other, lease).run(connection -> {});
+        db.setTransactionIsolation(driver.equals("sqlite") ? Connection.TRANSACTION_SERIALIZABLE : Connection.TRANSACTION_REPEATABLE_READ);
+        db.setAutoCommit(false);
+        assertEquals(10, stock(db));
+        Sql.fencedTransaction(other, lease).run(FencedTransactionTest::decrement);
+        Lease next = successor();
+        assertThrows(ConflictException.class, () -> Sql.claimFence(db, next));
+        db.rollback();
+        Sql.claimFence(db, next);
+        decrement(db);
+        db.commit();
+        assertEquals(8, stock(other));
+    }
+
+    @Test
+    void theCallersOpenTransactionIsNeverEnded() throws SQLException {
+        db.setAutoCommit(false);
+        decrement(db);
+        if (driver.equals("sqlite") || driver.equals("postgresql")) {
+            Sql.createFenceTable(db);
+        } else {
+            assertThrows(InvalidArgumentException.class, () -> Sql.createFenceTable(db));
+        }
+        // SQLite's driver cannot say whether its transaction has begun, so that one is continued.
+        if (!driver.equals("sqlite")) {
+            assertThrows(InvalidArgumentException.class, () -> Sql.fencedTransaction(db, lease).run(connection -> {}));
+        }
+        assertEquals(10, stock(other));
+        db.commit();
+        assertEquals(9, stock(other));
+    }
+
+    @Test
+    void pruningDeletesOnlyOldRows() throws SQLException {
+        Sql.fencedTransaction(db, lease).run(connection -> {});
+        assertEquals(0, Sql.pruneFences(db, null));
+        execute(db, "UPDATE quorlock_fences SET claimed_at = 1");
+        assertThrows(InvalidArgumentException.class, () -> Sql.pruneFences(db, Duration.ofHours(1)));
+        assertEquals(1, Sql.pruneFences(db, Duration.ofDays(2)));
+    }
+}
