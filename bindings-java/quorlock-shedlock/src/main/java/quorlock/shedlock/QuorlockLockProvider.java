@@ -6,10 +6,12 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Function;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.SimpleLock;
 import net.javacrumbs.shedlock.support.LockException;
+import org.jspecify.annotations.Nullable;
 import quorlock.Client;
 import quorlock.Lease;
 import quorlock.LockBusyException;
@@ -20,8 +22,8 @@ import quorlock.RunOnce;
  * A ShedLock provider whose tasks have a fencing token. It is thread-safe.
  *
  * <ul>
- *   <li>{@code lockAtMostFor} is the TTL: how long the lock outlives a crashed instance. A watchdog renews the lock until it is unlocked,
- *       so a task that runs for longer keeps it, and so does one that hangs.
+ *   <li>After a crash, the lock is free {@code lockAtMostFor} after the task's start. A task that runs for longer keeps the lock, because
+ *       a watchdog renews it in steps of at most 30 s. So does one that hangs, unless you set a {@code maxHold}.
  *   <li>{@code lockAtLeastFor} keeps the lock taken after the task has succeeded or failed, even if the process exits.
  * </ul>
  *
@@ -29,6 +31,7 @@ import quorlock.RunOnce;
  */
 public final class QuorlockLockProvider implements ExtensibleLockProvider {
     private final Client client;
+    private final Function<LockConfiguration, @Nullable Duration> maxHold;
     private final Map<Owner, Lease> leases = new ConcurrentHashMap<>();
 
     /** The thread is part of the key, so that a task which has lost its lease cannot get the fencing token of the next run. */
@@ -36,7 +39,18 @@ public final class QuorlockLockProvider implements ExtensibleLockProvider {
 
     /** Creates a provider. It never closes the client. */
     public QuorlockLockProvider(Client client) {
+        this(client, task -> null);
+    }
+
+    /**
+     * Creates a provider that bounds a hung task. When its time is up, the task loses its lease, and the next run may overlap with it.
+     *
+     * @param maxHold returns how long a task may keep its lock, or null for no limit. No extension goes beyond it. Pass
+     *     {@code LockConfiguration::getLockAtMostFor} for the behavior of ShedLock's own providers.
+     */
+    public QuorlockLockProvider(Client client, Function<LockConfiguration, @Nullable Duration> maxHold) {
         this.client = requireNonNull(client, "client must not be null");
+        this.maxHold = requireNonNull(maxHold, "maxHold must not be null");
     }
 
     /**
@@ -49,6 +63,7 @@ public final class QuorlockLockProvider implements ExtensibleLockProvider {
         String name = requireNonNull(lockConfiguration, "lockConfiguration must not be null").getName();
         RunOnce job = client.runOnce(name, Duration.ZERO)
                 .ttl(lockConfiguration.getLockAtMostFor())
+                .maxHold(maxHold.apply(lockConfiguration))
                 .atLeastFor(lockConfiguration.getLockAtLeastFor())
                 .waitTime(Duration.ZERO);
         long startNanos = System.nanoTime();
@@ -57,7 +72,8 @@ public final class QuorlockLockProvider implements ExtensibleLockProvider {
             Lease lease = ((RunOnce.Started) job.begin()).lease();
             Owner owner = new Owner(Thread.currentThread(), name);
             leases.put(owner, lease);
-            return Optional.of(new QuorlockSimpleLock(job, lease, startNanos, () -> leases.remove(owner, lease)));
+            Countdown countdown = Countdown.start(lease, startNanos, lockConfiguration.getLockAtMostFor());
+            return Optional.of(new QuorlockSimpleLock(job, lease, startNanos, countdown, () -> leases.remove(owner, lease)));
         } catch (LockBusyException busy) {
             return Optional.empty();
         } catch (QuorlockException error) {

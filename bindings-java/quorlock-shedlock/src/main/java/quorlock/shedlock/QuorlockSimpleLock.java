@@ -17,16 +17,20 @@ import quorlock.UnavailableException;
 
 /** A lock that a {@link QuorlockLockProvider} has acquired. Any thread can extend or unlock it. */
 public final class QuorlockSimpleLock implements SimpleLock {
+    private static final System.Logger LOGGER = System.getLogger("quorlock");
+
     private final RunOnce job;
     private final Lease lease;
     private final long startNanos;
+    private final Countdown countdown;
     private final Runnable onUnlock;
     private final AtomicBoolean valid = new AtomicBoolean(true);
 
-    QuorlockSimpleLock(RunOnce job, Lease lease, long startNanos, Runnable onUnlock) {
+    QuorlockSimpleLock(RunOnce job, Lease lease, long startNanos, Countdown countdown, Runnable onUnlock) {
         this.job = job;
         this.lease = lease;
         this.startNanos = startNanos;
+        this.countdown = countdown;
         this.onUnlock = onUnlock;
     }
 
@@ -38,19 +42,21 @@ public final class QuorlockSimpleLock implements SimpleLock {
     /**
      * Releases the lock, which stays taken for the rest of {@code lockAtLeastFor}. This ignores interrupts.
      *
-     * @throws LockException if the lease was lost, so the task was not protected to its end. Another holder's lock is not affected.
+     * <p>A lost lease is logged as a warning. ShedLock calls this in a finally block, where an exception would replace the task's own.
+     *
      * @throws IllegalStateException if this object was already unlocked or extended
      */
     @Override
     public void unlock() {
         invalidate();
         onUnlock.run();
+        countdown.stop();
         try (lease) {
             job.finish(lease, null);
         } catch (UnavailableException unconfirmed) {
             // The task has run under the lock, and the lock expires by itself.
         } catch (QuorlockException error) {
-            throw new LockException(String.valueOf(error.getMessage()), error);
+            LOGGER.log(System.Logger.Level.WARNING, "the task was not protected to its end: " + error.getMessage());
         }
     }
 
@@ -70,8 +76,9 @@ public final class QuorlockSimpleLock implements SimpleLock {
         }
         LockConfiguration configuration = new LockConfiguration(Instant.now(), job.name(), lockAtMostFor, lockAtLeastFor);
         invalidate();
+        Countdown next;
         try {
-            lease.extend(lockAtMostFor);
+            next = countdown.replace(lockAtMostFor);
         } catch (QuorlockException error) {
             valid.set(true);
             if (error instanceof LockLostException) {
@@ -81,7 +88,7 @@ public final class QuorlockSimpleLock implements SimpleLock {
         }
         // The job counts its minimum time from the acquire.
         RunOnce extended = job.atLeastFor(lockAtLeastFor.isZero() ? null : lockAtLeastFor.plusNanos(System.nanoTime() - startNanos));
-        return Optional.of(new QuorlockSimpleLock(extended, lease, startNanos, onUnlock));
+        return Optional.of(new QuorlockSimpleLock(extended, lease, startNanos, next, onUnlock));
     }
 
     private void invalidate() {

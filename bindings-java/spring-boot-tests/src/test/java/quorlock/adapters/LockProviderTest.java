@@ -18,7 +18,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import quorlock.InvalidArgumentException;
 import quorlock.LockBusyException;
-import quorlock.LockLostException;
+import quorlock.LostReason;
 import quorlock.UnavailableException;
 import quorlock.shedlock.QuorlockLockProvider;
 import quorlock.shedlock.QuorlockSimpleLock;
@@ -66,6 +66,37 @@ class LockProviderTest extends WithRedis {
         assertThrows(LockBusyException.class, other.lock("job").waitTime(Duration.ofSeconds(7))::acquire);
         lock.unlock();
         assertFalse(bed.isHeld("job"));
+    }
+
+    @Test
+    void lockAtMostForCountsFromTheTasksStart() {
+        long start = System.nanoTime();
+        SimpleLock lock = lock(Duration.ofSeconds(15), ZERO);
+        // The watchdog alone would keep at least 10 s.
+        Await.until("the expiry is near", () -> Long.parseLong(bed.ask("remaining 0 lock:{job}")) < 7000);
+        assertTrue(System.nanoTime() - start > Duration.ofSeconds(8).toNanos());
+        assertTrue(provider.lease("job").held());
+        lock.unlock();
+    }
+
+    @Test
+    void maxHoldBoundsAHungTaskAndItsOwnExceptionSurvivesTheUnlock() {
+        provider = new QuorlockLockProvider(client, LockConfiguration::getLockAtMostFor);
+        Runnable hung = () -> {
+            assertEquals(LostReason.MAX_HOLD, provider.lease("job").lost().join());
+            Await.until("the lock is free", () -> !bed.isHeld("job"));
+            throw new ArithmeticException();
+        };
+        LockConfiguration job = job(Duration.ofSeconds(3), ZERO);
+        assertThrows(ArithmeticException.class, () -> new DefaultLockingTaskExecutor(provider).executeWithLock(hung, job));
+    }
+
+    @Test
+    void lockAtLeastForOutlastsADrainThatEndsBeforeTheTask() {
+        SimpleLock lock = lock(HOUR, LONG);
+        client.closeAsync(Duration.ofMillis(1)).join();
+        lock.unlock();
+        assertTrue(new QuorlockLockProvider(other).lock(job(HOUR, LONG)).isEmpty());
     }
 
     @Test
@@ -128,7 +159,7 @@ class LockProviderTest extends WithRedis {
         QuorlockSimpleLock next = Background.call(() -> lock(LONG, ZERO)).get();
         assertTrue(provider.fence("job") < next.lease().fence());
         assertTrue(stale.extend(HOUR, HOUR).isEmpty());
-        assertInstanceOf(LockLostException.class, assertThrows(LockException.class, stale::unlock).getCause());
+        stale.unlock();
         assertExpiresWithin("job", LONG.dividedBy(2), LONG);
         next.unlock();
     }
