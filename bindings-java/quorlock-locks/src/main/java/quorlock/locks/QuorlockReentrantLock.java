@@ -169,6 +169,11 @@ public class QuorlockReentrantLock implements Lock {
         return hold == null ? 0 : hold.count();
     }
 
+    /** Returns whether this thread has to unlock. That stays true after a loss, so it is the right condition in a finally block. */
+    public boolean isHeldByCurrentThread() {
+        return getHoldCount() > 0;
+    }
+
     private Hold hold() {
         Hold hold = Hold.find(key);
         if (hold == null) {

@@ -35,6 +35,19 @@ class ReentrantLockTest extends WithRedis {
     }
 
     @Test
+    void isHeldByCurrentThreadStaysTrueAfterALossSoThatTheThreadUnlocks() {
+        QuorlockReentrantLock stock = new QuorlockReentrantLock(client, "stock");
+        assertFalse(stock.isHeldByCurrentThread());
+        stock.lock();
+        lose(stock.lease());
+        assertTrue(stock.isHeldByCurrentThread());
+        assertThrows(LockLostException.class, stock::unlock);
+        assertFalse(stock.isHeldByCurrentThread());
+        assertTrue(stock.tryLock());
+        stock.unlock();
+    }
+
+    @Test
     void reentryThroughAnyObjectSharesTheFenceAndTheLastUnlockReleases() throws Exception {
         QuorlockReentrantLock second = new QuorlockReentrantLock(client, "a");
         lock.lock();
