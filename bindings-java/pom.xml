@@ -26,6 +26,9 @@
     <maven.compiler.failOnWarning>true</maven.compiler.failOnWarning>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
+    <!-- The oldest and the newest Spring Boot. The starter compiles for the first, and is tested on both. -->
+    <spring-boot-3.version>3.5.16</spring-boot-3.version>
+    <spring-boot-4.version>4.2.0</spring-boot-4.version>
     <junit.version>6.1.3</junit.version>
     <!-- The checkout. Every module is one level below this file. -->
     <quorlock.root>${project.basedir}/../..</quorlock.root>
@@ -58,7 +61,8 @@
           <configuration>
             <showWarnings>true</showWarnings>
             <compilerArgs>
-              <arg>-Xlint:all</arg>
+              <!-- "exports" wants the nullness annotations to be a transitive requirement, which every user would then need. -->
+              <arg>-Xlint:all,-exports</arg>
               <arg>-Xdoclint:all,-missing</arg>
             </compilerArgs>
           </configuration>

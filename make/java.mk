@@ -9,7 +9,7 @@ JAVA_SOURCES := $(shell find bindings-java -type f -not -path '*/src/test/*')
 # Maven would keep the libraries of an earlier build.
 define pack_jars
 rm -rf $(JAVA_BUILD)/quorlock/classes/quorlock/native $(JAVA_BUILD)/*/*.jar
-$(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) javadoc:jar $(3)
+$(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) compile javadoc:jar $(3)
 @mkdir -p $(2) && cp $(JAVA_BUILD)/*/*.jar $(2)
 endef
 
