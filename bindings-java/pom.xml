@@ -19,6 +19,7 @@
     <module>quorlock-locks</module>
     <module>quorlock-spring-integration</module>
     <module>quorlock-shedlock</module>
+    <module>quorlock-spring-boot-starter</module>
   </modules>
 
   <properties>
@@ -106,6 +107,8 @@
         <module>tests</module>
         <module>conformance</module>
         <module>spring-boot-tests</module>
+        <module>starter-tests</module>
+        <module>kotlin-tests</module>
       </modules>
     </profile>
     <!-- Error Prone checks all code, and NullAway the nullness annotations of the main code. -->

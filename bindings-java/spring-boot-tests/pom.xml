@@ -12,7 +12,6 @@
   <description>Tests the Lock, LockRegistry and LockProvider adapters, alone and in Spring Boot applications</description>
 
   <properties>
-    <spring-boot.version>4.2.0</spring-boot.version>
     <shedlock.version>7.10.1</shedlock.version>
     <maven.install.skip>true</maven.install.skip>
   </properties>
@@ -29,7 +28,7 @@
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
-        <version>${spring-boot.version}</version>
+        <version>${spring-boot-4.version}</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>

@@ -33,10 +33,6 @@ public final class QuorlockLockRegistry implements LockRegistry<QuorlockDistribu
      */
     @Override
     public QuorlockDistributedLock obtain(Object lockKey) {
-        requireNonNull(lockKey, "lockKey must not be null");
-        if (lockKey instanceof String || lockKey instanceof UUID || lockKey instanceof Integer || lockKey instanceof Long) {
-            return new QuorlockDistributedLock(client, lockKey.toString());
-        }
-        throw new IllegalArgumentException("lockKey must be a String, UUID, Integer or Long, not " + lockKey.getClass().getName());
+        return new QuorlockDistributedLock(client, LockKeys.name(lockKey));
     }
 }

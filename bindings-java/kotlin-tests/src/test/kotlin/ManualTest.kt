@@ -1,0 +1,27 @@
+import java.nio.file.Path
+import kotlin.io.path.readText
+import org.junit.jupiter.api.Assertions.assertEquals
+import org.junit.jupiter.api.Assertions.assertTrue
+import org.junit.jupiter.api.Test
+import quorlock.Client
+
+class ManualTest {
+    @Test
+    fun theExamplesHoldTheirLocks() = Client.create("memory://kotlin").use { client ->
+        assertEquals(3, train(client) { client.semaphore("gpu", 4).available() })
+        assertEquals(1, report(client) { client.stats().holding().toInt() })
+        assertEquals(0, client.stats().holding())
+    }
+
+    @Test
+    fun kotlinsOwnRunTakesNoPermit() = Client.create("memory://run").use { client ->
+        assertEquals(4, client.semaphore("gpu", 4).run { available() })
+    }
+
+    @Test
+    fun theManualShowsTheExamples() {
+        val root = Path.of(System.getProperty("quorlock.root"))
+        val example = root.resolve("bindings-java/kotlin-tests/src/test/kotlin/Example.kt").readText()
+        assertTrue(example in root.resolve("docs/java.md").readText())
+    }
+}

@@ -1,0 +1,73 @@
+package quorlock.spring.boot;
+
+import java.util.ArrayList;
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+import org.springframework.orm.jpa.EntityManagerHolder;
+import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
+
+/** The entities that a transaction has in memory. They answer reads without the database, so they may be older than the lock. */
+interface Entities {
+    /** Returns the persistence contexts of the current transaction. */
+    static List<Entities> inTransaction() {
+        return Jpa.IS_PRESENT ? Jpa.inTransaction() : List.of();
+    }
+
+    boolean areLoaded();
+
+    /** Throws if an entity has a change that is based on what was read before the claim. */
+    void refuseChanges(LockedMethod method);
+
+    void refresh(LockedMethod method, @Nullable Object[] arguments);
+
+    void flush();
+
+    /** Refers to JPA and Hibernate only if the application has them. */
+    final class Jpa {
+        private static final boolean IS_PRESENT = isPresent("org.springframework.orm.jpa.EntityManagerHolder")
+                && isPresent("jakarta.persistence.EntityManager");
+        private static final boolean HAS_HIBERNATE = isPresent("org.hibernate.Session");
+
+        private Jpa() {}
+
+        private static boolean isPresent(String name) {
+            return ClassUtils.isPresent(name, Jpa.class.getClassLoader());
+        }
+
+        private static List<Entities> inTransaction() {
+            List<Entities> found = new ArrayList<>();
+            for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
+                if (resource instanceof EntityManagerHolder holder) {
+                    HibernateEntities hibernate = HAS_HIBERNATE ? HibernateEntities.of(holder.getEntityManager()) : null;
+                    if (hibernate == null) {
+                        found.add(new OtherProvider());
+                    } else if (hibernate.isInTransaction()) {
+                        found.add(hibernate);
+                    }
+                }
+            }
+            return found;
+        }
+    }
+
+    /** JPA itself cannot list the loaded entities. */
+    final class OtherProvider implements Entities {
+        @Override
+        public boolean areLoaded() {
+            return false;
+        }
+
+        @Override
+        public void refuseChanges(LockedMethod method) {
+            throw new IllegalTransactionStateException(method + " has fenced = true, which supports only Hibernate as the JPA provider");
+        }
+
+        @Override
+        public void refresh(LockedMethod method, @Nullable Object[] arguments) {}
+
+        @Override
+        public void flush() {}
+    }
+}

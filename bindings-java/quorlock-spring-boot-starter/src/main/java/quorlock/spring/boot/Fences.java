@@ -1,0 +1,71 @@
+package quorlock.spring.boot;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import javax.sql.DataSource;
+import org.jspecify.annotations.Nullable;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.jdbc.UncategorizedSQLException;
+import org.springframework.jdbc.datasource.ConnectionHolder;
+import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
+import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import quorlock.Sql;
+
+/** Claims a call's lock in the database of the current transaction. Only fenced methods load this class, which needs spring-jdbc. */
+final class Fences {
+    private final BeanFactory beans;
+    private final QuorlockProperties.Fence options;
+
+    Fences(BeanFactory beans, QuorlockProperties.Fence options) {
+        this.beans = beans;
+        this.options = options;
+    }
+
+    void claim(LockedCall call, LockedTransaction transaction, @Nullable Object[] arguments) {
+        try {
+            DataSource database = dataSource(call.method);
+            // A second claim is still sent, because a rollback to a savepoint may have undone the first.
+            List<Entities> outdated = transaction.beforeClaim(call, database) ? List.of() : Entities.inTransaction();
+            outdated.forEach(entities -> entities.refuseChanges(call.method));
+            Connection connection = DataSourceUtils.getConnection(database);
+            try {
+                Sql.claimFence(connection, call.lease, options.waitTime(), options.idleTimeout());
+            } finally {
+                DataSourceUtils.releaseConnection(connection, database);
+            }
+            transaction.afterClaim(call, database);
+            outdated.forEach(entities -> entities.refresh(call.method, arguments));
+        } catch (SQLException error) {
+            String task = "fencing the transaction of " + call.method;
+            throw Objects.requireNonNullElseGet(
+                    new SQLExceptionSubclassTranslator().translate(task, null, error), () -> new UncategorizedSQLException(task, null, error));
+        }
+    }
+
+    /** A connection in autocommit mode is bound to the thread too, if the caller has used it during the transaction. */
+    private DataSource dataSource(LockedMethod method) throws SQLException {
+        if (!method.dataSource().isEmpty()) {
+            return beans.getBean(method.dataSource(), DataSource.class);
+        }
+        List<DataSource> found = new ArrayList<>();
+        for (Map.Entry<Object, Object> resource : TransactionSynchronizationManager.getResourceMap().entrySet()) {
+            if (resource.getKey() instanceof DataSource database
+                    && resource.getValue() instanceof ConnectionHolder holder
+                    && holder.getConnectionHandle() != null
+                    && !holder.getConnection().getAutoCommit()) {
+                found.add(database);
+            }
+        }
+        if (found.size() != 1) {
+            throw new IllegalTransactionStateException(method + " has fenced = true, but its DataSource is ambiguous, because "
+                    + found.size() + " of them have a transaction on this thread: set dataSource to the bean that has the data");
+        }
+        return found.get(0);
+    }
+}

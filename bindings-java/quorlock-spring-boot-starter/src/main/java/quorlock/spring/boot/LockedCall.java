@@ -1,0 +1,64 @@
+package quorlock.spring.boot;
+
+import java.util.List;
+import org.jspecify.annotations.Nullable;
+import quorlock.Lease;
+import quorlock.Lock;
+
+/** A call of a {@link WithLock} method that has its lock. */
+final class LockedCall implements AutoCloseable {
+    private static final ThreadLocal<@Nullable LockedCall> INNERMOST = new ThreadLocal<>();
+
+    final LockedMethod method;
+    final List<String> names;
+    final Lock lock;
+    final Lease lease;
+
+    /** The transaction that was open before the call. */
+    final @Nullable LockedTransaction callers = LockedTransaction.current();
+
+    private final @Nullable LockedCall outer = INNERMOST.get();
+
+    /** The transaction that the call has claimed in. */
+    @Nullable LockedTransaction fenced;
+
+    private LockedCall(LockedMethod method, List<String> names, Lock lock, Lease lease) {
+        this.method = method;
+        this.names = names;
+        this.lock = lock;
+        this.lease = lease;
+    }
+
+    static LockedCall enter(LockedMethod method, List<String> names, Lock lock, Lease lease) {
+        LockedCall call = new LockedCall(method, names, lock, lease);
+        INNERMOST.set(call);
+        return call;
+    }
+
+    static LockedCall innermost() {
+        LockedCall call = INNERMOST.get();
+        if (call == null) {
+            throw new IllegalStateException("the current thread is not in a @WithLock method; a call on `this` takes no lock");
+        }
+        return call;
+    }
+
+    /** Returns whether a call further out holds the same locks. */
+    boolean isNested() {
+        for (LockedCall call = outer; call != null; call = call.outer) {
+            if (call.names.containsAll(names)) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    @Override
+    public void close() {
+        if (outer == null) {
+            INNERMOST.remove();
+        } else {
+            INNERMOST.set(outer);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+package quorlock.spring.boot;
+
+import java.lang.reflect.Method;
+import java.time.Duration;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.UnaryOperator;
+import org.apache.commons.logging.Log;
+import org.apache.commons.logging.LogFactory;
+import org.jspecify.annotations.Nullable;
+import org.springframework.boot.convert.DurationStyle;
+import org.springframework.expression.ExpressionException;
+import org.springframework.util.Assert;
+import org.springframework.util.ClassUtils;
+import quorlock.Client;
+import quorlock.InvalidArgumentException;
+import quorlock.Lock;
+
+/** A method with {@link WithLock}, and its parsed attributes. */
+final class LockedMethod {
+    private static final Log LOG = LogFactory.getLog("quorlock");
+
+    private final String description;
+    private final WithLock annotation;
+    private final NameExpression name;
+    private final @Nullable Duration waitTime;
+    private final @Nullable Duration ttl;
+    private final @Nullable Duration maxHold;
+    private final Set<String> warnings = ConcurrentHashMap.newKeySet();
+
+    /** Throws {@link IllegalStateException} if the method cannot be protected, or an attribute is invalid. */
+    LockedMethod(Method method, Class<?> beanClass, WithLock annotation, UnaryOperator<String> placeholders) {
+        this.annotation = annotation;
+        description = "@WithLock method " + beanClass.getName() + "." + method.getName();
+        try {
+            Protectable.check(method, beanClass);
+            name = new NameExpression(placeholders.apply(annotation.name()), method);
+            waitTime = duration("waitTime", placeholders.apply(annotation.waitTime()));
+            ttl = duration("ttl", placeholders.apply(annotation.ttl()));
+            maxHold = duration("maxHold", placeholders.apply(annotation.maxHold()));
+            checkFence(annotation);
+        } catch (IllegalArgumentException error) {
+            throw new IllegalStateException("cannot protect " + description + ": " + error.getMessage());
+        }
+    }
+
+    /** A number without a unit is refused, because Spring Boot would take it as milliseconds. */
+    private static @Nullable Duration duration(String attribute, String value) {
+        String text = value.replaceAll("\\s", "");
+        try {
+            Duration parsed = text.isEmpty() ? null : DurationStyle.detectAndParse(text);
+            Assert.isTrue(parsed == null || parsed.isZero() || !(parsed.isNegative() || text.matches(".*\\d")), "not a duration");
+            return parsed;
+        } catch (IllegalArgumentException error) {
+            throw new IllegalArgumentException(attribute + " = \"" + value + "\": must be a duration with a unit, such as 500ms or 5s", error);
+        }
+    }
+
+    private static void checkFence(WithLock annotation) {
+        Assert.isTrue(annotation.fenced() || annotation.dataSource().isEmpty(), "dataSource has no effect without fenced = true");
+        boolean hasJdbc = ClassUtils.isPresent("org.springframework.jdbc.datasource.DataSourceUtils", WithLock.class.getClassLoader());
+        Assert.isTrue(!annotation.fenced() || hasJdbc,
+                "fenced = true needs a SQL database, through spring-boot-starter-jdbc or spring-boot-starter-data-jpa");
+    }
+
+    List<String> names(@Nullable Object[] arguments) {
+        try {
+            return name.evaluate(arguments);
+        } catch (ExpressionException | IllegalArgumentException error) {
+            InvalidArgumentException invalid =
+                    new InvalidArgumentException("name = \"" + annotation.name() + "\" of " + this + ": " + error.getMessage());
+            invalid.initCause(error);
+            throw invalid;
+        }
+    }
+
+    Lock lock(Client client, List<String> names) {
+        Lock lock = names.size() == 1 ? client.lock(names.get(0)) : client.lockAll(names);
+        return lock.waitTime(waitTime).ttl(ttl).maxHold(maxHold).reentrant(true);
+    }
+
+    boolean isFenced() {
+        return annotation.fenced();
+    }
+
+    String dataSource() {
+        return annotation.dataSource().strip();
+    }
+
+    void warnOnce(String problem) {
+        if (warnings.add(problem)) {
+            LOG.warn(this + " " + problem);
+        }
+    }
+
+    @Override
+    public String toString() {
+        return description;
+    }
+}

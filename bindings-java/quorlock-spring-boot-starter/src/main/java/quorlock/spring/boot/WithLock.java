@@ -1,0 +1,56 @@
+package quorlock.spring.boot;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Runs a bean's method under a distributed lock. The lock is taken before the method's transaction begins, and is kept until it has ended.
+ *
+ * <pre>
+ * &#64;WithLock(name = "'stock/' + #id", waitTime = "5s", fenced = true)
+ * &#64;Transactional
+ * public void decrease(long id, int quantity) { … }
+ * </pre>
+ *
+ * <ul>
+ *   <li>As with {@code @Transactional}, only calls from other beans are intercepted. <b>A call on {@code this} takes no lock.</b>
+ *   <li>The errors are those of {@link quorlock.Lock#call}, and a lost lease interrupts the thread. A transaction without a fence is rolled
+ *       back if the loss is known before its commit.
+ *   <li>If the method joins its caller's transaction, the lock is kept until that one has ended.
+ *   <li>A thread that holds the lock can call another method with the same name. {@link CurrentLease} returns the lease.
+ *   <li>The application does not start if the method is private, static, final, reactive or asynchronous.
+ * </ul>
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
+public @interface WithLock {
+    /**
+     * A SpEL expression for the lock's name, such as {@code 'report'} or {@code 'stock/' + #order.itemId}. It can use the parameters, by
+     * name or as {@code #p0}, and their properties and methods. Their values are never evaluated. A list of names is a multi-lock.
+     */
+    String name();
+
+    /** How long to wait for the lock, such as {@code 5s} or {@code ${shop.wait}}. Defaults to the client's setting, else no timeout. */
+    String waitTime() default "";
+
+    /** How long the lock outlives a crashed holder. Defaults to the client's setting, else 30 s. */
+    String ttl() default "";
+
+    /** The time after which the lease is lost and the lock becomes free. Defaults to no limit. */
+    String maxHold() default "";
+
+    /**
+     * Makes the transaction a {@linkplain quorlock.Sql fenced} one, which loses no update even if the lock fails. It needs the table
+     * {@code quorlock_fences}. Hibernate's loaded entities are refreshed first, and must have no unflushed changes.
+     *
+     * <p>If the transaction commits, the call succeeds even if the lease was lost meanwhile.
+     */
+    boolean fenced() default false;
+
+    /** The name of the {@code DataSource} bean to fence. It is needed only if the transaction does not have exactly one connection. */
+    String dataSource() default "";
+}

@@ -1,0 +1,7 @@
+package quorlock.starter;
+
+class MariadbTest extends TransactionTest {
+    MariadbTest() {
+        super("mysql", "mariadb");
+    }
+}

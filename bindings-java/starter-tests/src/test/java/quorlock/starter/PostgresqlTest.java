@@ -1,0 +1,7 @@
+package quorlock.starter;
+
+class PostgresqlTest extends TransactionTest {
+    PostgresqlTest() {
+        super("postgresql", "postgresql");
+    }
+}

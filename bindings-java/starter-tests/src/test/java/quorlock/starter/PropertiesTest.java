@@ -1,0 +1,142 @@
+package quorlock.starter;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.IOException;
+import java.lang.reflect.Method;
+import java.net.URI;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import java.util.jar.JarFile;
+import net.javacrumbs.shedlock.core.LockProvider;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.springframework.integration.support.locks.DefaultLockRegistry;
+import org.springframework.integration.support.locks.LockRegistry;
+import quorlock.Client;
+import quorlock.ClientBuilder;
+import quorlock.spring.boot.QuorlockMetrics;
+import quorlock.spring.boot.WithLock;
+import quorlock.testbed.Testbed;
+
+class PropertiesTest {
+    private final Testbed bed = new Testbed();
+
+    @AfterEach
+    void stop() {
+        bed.close();
+    }
+
+    private static void assertLocks(String... properties) {
+        Contexts.PLAIN.withPropertyValues(properties).run(context ->
+                assertTrue(context.getBean(Client.class).lock("job").waitTime(Duration.ofMinutes(1)).acquire().release()));
+    }
+
+    @Test
+    void thereIsNoDefaultServer() {
+        Contexts.assertFails(Contexts.PLAIN, "each machine would lock alone");
+        Contexts.assertFails(Contexts.PLAIN.withPropertyValues("spring.data.redis.port=6380"), "set quorlock.url");
+        Contexts.assertFails(Contexts.PLAIN.withPropertyValues("quorlock.url=", "spring.data.redis.host=cache"), "must not be empty");
+    }
+
+    @Test
+    void optionsReachTheClient() {
+        String url = bed.ask("server");
+        Contexts.PLAIN.withPropertyValues("quorlock.url=" + url, "quorlock.ttl=10m", "quorlock.prefix=shop:", "quorlock.label=web-1",
+                "spring.data.redis.host=unused").run(context -> context.getBean(Client.class).lock("job").run(lease -> {
+                    assertTrue(Long.parseLong(bed.ask("remaining 0 shop:{job}")) > 60_000);
+                    assertEquals("\"web-1\"", bed.ask("label 0 shop:{job}"));
+                }));
+        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.ttl=0s"), "ttl = 0");
+        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.drain=-1s"), "quorlock.drain");
+    }
+
+    @Test
+    void everyOptionOfTheBuilderIsAPropertyWithMetadata() throws IOException {
+        String metadata;
+        try (JarFile jar = new JarFile(WithLock.class.getProtectionDomain().getCodeSource().getLocation().getPath())) {
+            metadata = new String(jar.getInputStream(jar.getEntry("META-INF/spring-configuration-metadata.json")).readAllBytes(),
+                    StandardCharsets.UTF_8);
+        }
+        Contexts.assertContains(metadata, "How long holders may take");
+        for (Method option : ClientBuilder.class.getMethods()) {
+            if (option.getReturnType() == ClientBuilder.class && !option.getName().equals("credentials")) {
+                Contexts.assertContains(metadata, "quorlock." + option.getName().replaceAll("[A-Z]", "-$0").toLowerCase(Locale.ROOT));
+            }
+        }
+    }
+
+    @Test
+    void onlyASchemeStartsTheNextUrl() {
+        String urls = bed.ask("servers 3").replace(" ", ", ");
+        Contexts.PLAIN.withPropertyValues("quorlock.url=" + urls)
+                .run(context -> assertEquals(3, context.getBean(Client.class).addresses().size()));
+        String cluster = urls.replace(", redis://", ",");
+        Contexts.PLAIN.withPropertyValues("quorlock.url=" + cluster)
+                .run(context -> assertEquals(1, context.getBean(Client.class).addresses().size()));
+    }
+
+    @Test
+    void theApplicationsRedisSettingsAreUsed() {
+        int port = URI.create(bed.ask("server --requirepass p@ss/w:rd")).getPort();
+        assertLocks("spring.data.redis.host=127.0.0.1", "spring.data.redis.port=" + port, "spring.data.redis.password=p@ss/w:rd",
+                "spring.data.redis.database=2");
+        assertLocks("spring.data.redis.url=redis://:p%40ss%2Fw:rd@127.0.0.1:" + port + "/3", "spring.data.redis.password=unused");
+        assertTrue(bed.ask("cmd 0 INFO keyspace").matches(".*Keyspace.{4}db2:.*db3:.*"));
+    }
+
+    @Test
+    void theApplicationsSentinelsAreUsed() {
+        String[] url = bed.ask("sentinels 3").split("/", -1);
+        assertLocks("spring.data.redis.sentinel.nodes=" + url[2], "spring.data.redis.sentinel.master=" + url[3]);
+    }
+
+    @Test
+    void theApplicationsClusterIsUsed() {
+        assertLocks("spring.data.redis.cluster.nodes[0]=" + URI.create(bed.ask("cluster 3")).getAuthority());
+    }
+
+    @Test
+    void settingsThatCannotBeHonouredAreRefusedWithoutTheirSecrets() {
+        Map<String, String> reasons = Map.of(
+                "quorlock.pasword=hunter2", "unknown properties [quorlock.pasword]",
+                "spring.data.redis.url=http://app:hunter2@cache", "spring.data.redis.url",
+                "spring.data.redis.url=redis://app:50%hunter2@cache", "%25",
+                "spring.data.redis.ssl.bundle=internal", "quorlock.ca-file",
+                "spring.data.redis.masterreplica.nodes=a:1,b:1", "masterreplica");
+        reasons.forEach((property, reason) -> assertFalse(
+                Contexts.assertFails(Contexts.PLAIN.withPropertyValues("spring.data.redis.host=cache", property), reason).contains("hunter2")));
+    }
+
+    @Test
+    void eachBeanYieldsToTheApplicationsOwn() {
+        Client own = Client.create("memory://own");
+        LockProvider provider = configuration -> Optional.empty();
+        Contexts.PLAIN.withBean(Client.class, () -> own).withBean(LockProvider.class, () -> provider).withBean(DefaultLockRegistry.class)
+                .withBean("metrics", QuorlockMetrics.class, () -> new QuorlockMetrics(own))
+                .withBean("quorlockHealthIndicator", String.class, () -> "mine")
+                .run(context -> {
+                    assertSame(own, context.getBean(Client.class));
+                    assertSame(provider, context.getBean(LockProvider.class));
+                    assertInstanceOf(DefaultLockRegistry.class, context.getBean(LockRegistry.class));
+                    assertSame(context.getBean("metrics"), context.getBean(QuorlockMetrics.class));
+                    assertEquals("mine", context.getBean("quorlockHealthIndicator"));
+                });
+    }
+
+    @Test
+    void aContextThatOnlyStopsKeepsItsClient() {
+        Contexts.inMemory().run(context -> {
+            context.stop();
+            context.start();
+            assertFalse(context.getBean(Client.class).closed());
+        });
+    }
+}

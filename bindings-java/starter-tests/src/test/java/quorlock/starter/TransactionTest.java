@@ -1,0 +1,309 @@
+package quorlock.starter;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import jakarta.persistence.EntityManager;
+import java.net.http.HttpResponse;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
+import java.util.stream.IntStream;
+import javax.sql.DataSource;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestInstance;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.boot.test.system.OutputCaptureExtension;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.core.Ordered;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.transaction.IllegalTransactionStateException;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.support.TransactionSynchronization;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.transaction.support.TransactionTemplate;
+import quorlock.Client;
+import quorlock.ConflictException;
+import quorlock.LockLostException;
+import quorlock.StaleFenceException;
+import quorlock.locks.QuorlockReentrantLock;
+import quorlock.spring.boot.CurrentLease;
+import quorlock.testbed.Await;
+import quorlock.testbed.Jdbc;
+import quorlock.testbed.Testbed;
+import shop.Item;
+import shop.Items;
+import shop.Sale;
+import shop.Shop;
+import shop.Stock;
+import shop.Work;
+
+/** Two instances of an application with JPA and JdbcTemplate share one Redis server and one database, all with default options. */
+@TestInstance(TestInstance.Lifecycle.PER_CLASS)
+@ExtendWith(OutputCaptureExtension.class)
+abstract class TransactionTest {
+    private final Testbed redis = new Testbed();
+    private final Testbed database;
+    private final String jdbcUrl;
+    private final Instance first;
+    private final Instance second;
+    private final Work work;
+    private final Items items;
+    private final JdbcTemplate jdbc;
+    private final TransactionTemplate caller;
+
+    TransactionTest(String server, String driver) {
+        database = new Testbed(server);
+        jdbcUrl = Jdbc.url(driver, database.ask("servers 1"));
+        String[] properties = {"quorlock.url=" + redis.ask("server"), "quorlock.ttl=10m", "quorlock.fence.create-table=true",
+            "shop.wait=3m", "spring.datasource.url=" + jdbcUrl, "spring.jpa.hibernate.ddl-auto=update", "spring.jpa.open-in-view=true"};
+        first = Instance.start(Shop.class, properties);
+        second = Instance.start(Shop.class, properties);
+        work = first.bean(Work.class);
+        items = first.bean(Items.class);
+        jdbc = first.bean(JdbcTemplate.class);
+        caller = first.bean(TransactionTemplate.class);
+    }
+
+    @BeforeEach
+    void fillStock() {
+        jdbc.update("DELETE FROM item_tags");
+        jdbc.update("DELETE FROM item");
+        jdbc.update("INSERT INTO item (id, quantity) VALUES (1, 100), (2, 100)");
+    }
+
+    @AfterEach
+    void nothingStaysLocked() {
+        assertEquals(0, first.bean(Client.class).stats().holding());
+    }
+
+    @AfterAll
+    void stop() {
+        first.close();
+        second.close();
+        database.close();
+        redis.close();
+    }
+
+    private int quantity() {
+        return jdbc.queryForObject("SELECT quantity FROM item WHERE id = 1", Integer.class);
+    }
+
+    private void decrement() {
+        jdbc.update("UPDATE item SET quantity = ? WHERE id = 1", quantity() - 1);
+    }
+
+    private Item item(long id) {
+        return items.findById(id).orElseThrow();
+    }
+
+    private CompletableFuture<Void> buyOnSecond() {
+        return CompletableFuture.runAsync(() -> second.bean(Stock.class).decrease(1, 1), task -> new Thread(task).start());
+    }
+
+    private void loseLease() {
+        redis.ask("flush 0");
+        assertThrows(Exception.class, CurrentLease.get().confirmAsync()::join);
+    }
+
+    private static void assertRefused(String reason, Runnable call) {
+        Contexts.assertContains(assertThrows(IllegalTransactionStateException.class, call::run).getMessage(), reason);
+    }
+
+    @Test
+    void requestsThatLoadTheEntityBeforeTheLockLoseNoUpdate() {
+        List<CompletableFuture<HttpResponse<String>>> responses =
+                IntStream.range(0, 60).mapToObj(i -> (i % 2 == 0 ? first : second).send("POST", "/buy")).toList();
+        responses.forEach(response -> assertEquals(200, response.join().statusCode()));
+        assertEquals(40, quantity());
+    }
+
+    @Test
+    void anUnfencedMethodKeepsItsLockUntilTheCommit(CapturedOutput log) {
+        ExecutorService threads = Executors.newFixedThreadPool(8);
+        IntStream.range(0, 40).mapToObj(i -> CompletableFuture.runAsync(() -> work.unfenced(this::decrement), threads)).toList()
+                .forEach(CompletableFuture::join);
+        threads.shutdown();
+        assertEquals(60, quantity());
+        assertFalse(log.getAll().contains("before its Spring transaction commits"), log::getAll);
+    }
+
+    @Test
+    void aHolderWhoseLockRedisHasLostCommitsFirstAndSucceeds() {
+        AtomicReference<CompletableFuture<Void>> next = new AtomicReference<>();
+        work.fenced(() -> {
+            Item item = item(1);
+            loseLease();
+            next.set(buyOnSecond());
+            Await.until("the other instance has the lock", () -> redis.isHeld("stock/1"));
+            item.quantity--;
+        });
+        next.get().join();
+        assertEquals(98, quantity());
+    }
+
+    @Test
+    void aFormerHoldersNextClaimIsStale() {
+        QuorlockReentrantLock outer = new QuorlockReentrantLock(first.bean(Client.class), "stock/1");
+        outer.lock();
+        redis.ask("flush 0");
+        buyOnSecond().join();
+        assertThrows(StaleFenceException.class, () -> work.fenced(this::decrement));
+        assertThrows(LockLostException.class, outer::unlock);
+        assertEquals(99, quantity());
+    }
+
+    @Test
+    void anUnfencedTransactionRollsBackAfterAKnownLoss() {
+        assertThrows(LockLostException.class, () -> work.unfenced(() -> {
+            decrement();
+            loseLease();
+        }));
+        assertEquals(100, quantity());
+    }
+
+    @Test
+    void inACallersTransactionTheLockIsKeptAndAnUnfencedMethodWarnsOnce(CapturedOutput log) {
+        caller.executeWithoutResult(status -> {
+            work.unfencedInNew(this::decrement);
+            assertFalse(redis.isHeld("stock/1"));
+            work.unfenced(this::decrement);
+            work.unfenced(this::decrement);
+            assertTrue(redis.isHeld("stock/1"));
+            status.setRollbackOnly();
+        });
+        assertFalse(redis.isHeld("stock/1"));
+        assertEquals(99, quantity());
+        assertEquals(List.of(true), log.getAll().lines().filter(line -> line.contains("in its caller's transaction"))
+                .map(line -> line.contains("Work.unfenced runs")).toList());
+    }
+
+    @Test
+    void anUnfencedMethodWarnsOfEntitiesFromOpenInView(CapturedOutput log) {
+        assertEquals(200, first.send("POST", "/buy-unfenced").join().statusCode());
+        Contexts.assertContains(log.getAll(), "Work.unfencedInNew may see outdated entities");
+    }
+
+    @Test
+    void aCallersOlderSnapshotIsAConflict() {
+        buyOnSecond().join();
+        TransactionTemplate repeatable = new TransactionTemplate(caller.getTransactionManager());
+        repeatable.setIsolationLevel(TransactionDefinition.ISOLATION_REPEATABLE_READ);
+        assertThrows(ConflictException.class, () -> repeatable.executeWithoutResult(status -> {
+            assertEquals(99, quantity());
+            buyOnSecond().join();
+            work.fenced(this::decrement);
+        }));
+        assertEquals(98, quantity());
+    }
+
+    @Test
+    void cleanEntitiesAreRefreshedDeletedOnesForgottenAndNewOnesKept() {
+        TransactionTemplate readCommitted = new TransactionTemplate(caller.getTransactionManager());
+        readCommitted.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
+        Sale sale = new Sale();
+        readCommitted.executeWithoutResult(status -> {
+            Item loaded = item(1);
+            assertEquals(List.of(), List.copyOf(loaded.tags));
+            assertEquals(100, item(2).quantity);
+            first.bean(EntityManager.class).persist(sale);
+            buyOnSecond().join();
+            second.bean(JdbcTemplate.class).update("INSERT INTO item_tags (item_id, tags) VALUES (1, 'new')");
+            second.bean(JdbcTemplate.class).update("DELETE FROM item WHERE id = 2");
+            work.fenced(() -> {
+                assertEquals(List.of("new"), List.copyOf(loaded.tags));
+                assertTrue(items.findById(2L).isEmpty());
+                loaded.quantity--;
+            });
+        });
+        assertEquals(98, quantity());
+        assertEquals(1, jdbc.queryForObject("SELECT COUNT(*) FROM sale WHERE id = ?", Integer.class, sale.id));
+    }
+
+    @Test
+    void anEntityThatWasChangedBeforeTheClaimIsRefused() {
+        List<Consumer<Item>> changes =
+                List.of(item -> item.quantity--, item -> item.tags.add("a"), item -> item.tags = new ArrayList<>(List.of("b")), items::delete);
+        for (Consumer<Item> change : changes) {
+            assertRefused("shop.Item was loaded and changed before the claim", () -> caller.executeWithoutResult(status -> {
+                change.accept(item(1));
+                work.fenced(this::decrement);
+            }));
+        }
+        assertEquals(100, quantity());
+    }
+
+    @Test
+    void fencedCallsNestAndFollowEachOtherInOneTransaction() {
+        Stock stock = first.bean(Stock.class);
+        caller.executeWithoutResult(status -> {
+            stock.decrease(1, 1);
+            stock.decrease(2, 1);
+            work.fenced(() -> {
+                item(1).quantity--;
+                stock.decrease(1, 1);
+            });
+        });
+        items.restock(2);
+        assertEquals(List.of(97, 100), jdbc.queryForList("SELECT quantity FROM item ORDER BY id", Integer.class));
+    }
+
+    @Test
+    void aDetachedEntityAsAnArgumentWarns(CapturedOutput log) {
+        work.fencedWithEntity(item(1), () -> {});
+        Contexts.assertContains(log.getAll(), "has a detached entity as an argument");
+    }
+
+    @Test
+    void aTransactionThatCannotBeFencedFailsBeforeTheMethodRuns() {
+        assertRefused("without a transaction", () -> work.fencedWithoutTransaction(this::decrement));
+        assertRefused("read-only", () -> work.fencedReadOnly(this::decrement));
+        assertRefused("not REQUIRES_NEW", () -> work.fenced(() -> work.fencedInNew(this::decrement)));
+        assertEquals(100, quantity());
+        work.unfenced(() -> work.fencedInNew(this::decrement));
+        work.fenced(() -> TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCommit() {
+                work.fencedInNew(TransactionTest.this::decrement);
+            }
+        }));
+        assertEquals(98, quantity());
+    }
+
+    @Test
+    void twoDataSourcesWithATransactionAreAmbiguousUnlessOneIsNamed() {
+        TransactionTemplate other = new TransactionTemplate(new DataSourceTransactionManager(new DriverManagerDataSource(jdbcUrl)));
+        assertRefused("ambiguous", () -> other.executeWithoutResult(status -> work.fenced(this::decrement)));
+        other.executeWithoutResult(status -> work.fencedInNamed(this::decrement));
+        assertEquals(99, quantity());
+    }
+
+    @Configuration(proxyBeanMethods = false)
+    @EnableTransactionManagement(proxyTargetClass = true, order = Ordered.HIGHEST_PRECEDENCE)
+    static class TransactionsFirst {}
+
+    @Test
+    void plainJdbcWorksWhateverTheOrderOfTheTransactionAdvisor() {
+        DataSource dataSource = new DriverManagerDataSource(jdbcUrl);
+        Contexts.PLAIN.withPropertyValues("quorlock.url=" + redis.ask("url 0")).withUserConfiguration(TransactionsFirst.class)
+                .withBean("dataSource", DataSource.class, () -> dataSource)
+                .withBean(PlatformTransactionManager.class, () -> new DataSourceTransactionManager(dataSource))
+                .withBean(Work.class)
+                .run(context -> context.getBean(Work.class).fenced(() -> new JdbcTemplate(dataSource).update("UPDATE item SET quantity = 7")));
+        assertEquals(7, quantity());
+    }
+}
