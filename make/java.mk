@@ -39,6 +39,15 @@ lint-java: setup-java ## lint the Java package with clippy, Error Prone and Null
 	cargo clippy --quiet --profile ci -p quorlock-java -- -D warnings
 	$(QUIET_MAVEN) -Plint,tests test-compile
 
+.PHONY: shop
+shop: ## sell 100 items to 1,000 buyers from two Spring Boot instances, while one freezes and Redis is flushed (UNFENCED=1)
+	@$(MAKE) shop-run PROFILE=$(QUICK)
+
+.PHONY: shop-run
+shop-run: setup-redis setup-databases testbed jar ## run the shop with the jars of PROFILE
+	mvn --batch-mode --quiet -f examples/shop/pom.xml package
+	$(PYTHON) examples/shop/sale.py $(TARGET)/shop/shop.jar $(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-testbed $(if $(UNFENCED),--unfenced)
+
 # Virtual threads need Java 21 or later, and Debian 12 has 17.
 NEW_JDK := $(TARGET)/jdk-25
 .PHONY: $(NEW_JDK)
@@ -46,6 +55,9 @@ $(NEW_JDK): setup-build
 	tools/conda.sh $@ 'openjdk 25.*'
 
 # The tests run on the installed jars, as users' programs do.
+JAVA_TESTS = $(MAVEN) --fail-at-end -Dquorlock.newJava=$(abspath $(NEW_JDK))/bin/java test
 .PHONY: test-java
 test-java: setup-redis setup-databases testbed jar lint-java $(NEW_JDK) ## lint and test the Java package and its modules
-	$(MAVEN) -Ptests --fail-at-end -pl tests,conformance,spring-boot-tests,testbed -Dquorlock.newJava=$(abspath $(NEW_JDK))/bin/java test
+	$(JAVA_TESTS) -Ptests -pl testbed,tests,conformance,spring-boot-tests,starter-tests,kotlin-tests
+	$(JAVA_TESTS) -Ptests,boot-3 -pl testbed,starter-tests
+	$(MAKE) shop-run
