@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the examples of every language against real servers, and the code blocks of the READMEs and of docs/*.md.
+"""Runs the examples of every language against real servers, and the code blocks of the READMEs and of the pages under docs/.
 
     examples/test.py [words]          only the tests whose names have one of these words: rust, long_work, readme, ...
 
@@ -749,10 +749,13 @@ def nothing_left(bed: Bed) -> None:
 
 SHOWN = ["README.md", "core/README.md", "bindings-python/README.md", "bindings-node/README.md", "bindings-c/README.md"]
 
+PAGES = [*sorted(ROOT.glob("docs/*.md")), *sorted(ROOT.glob("docs/reference/*.md"))]
+"""The blocks in docs/frameworks need their hosts, so tests/recipes and tests/integrations run those."""
+
 
 def blocks(language: str) -> list[str]:
     """The code blocks of one language. What has more than its name behind the ``` is no whole program."""
-    pages = [*(ROOT / name for name in SHOWN), *sorted((ROOT / "docs").glob("*.md"))]
+    pages = [*(ROOT / name for name in SHOWN), *PAGES]
     found = [re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE) for page in pages]
     assert any(found), f"no page has a {language} block"
     return sum(found, [])
@@ -847,7 +850,7 @@ def documents(_: str) -> None:
         assert path.name == "tests.rs" or path.read_text().startswith("//! "), f"{path} does not say what it is for"
 
     targets = "".join(path.read_text() for path in [ROOT / "Makefile", *ROOT.glob("make/*.mk")])
-    text = "".join(page.read_text() for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("*/README.md")])
+    text = "".join(page.read_text() for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("*/README.md")])
     for target in set(re.findall(r"\bmake ([a-z][\w-]+)", " ".join(re.findall(r"`[^`\n]+`", text)))):
         assert f"\n{target}:" in targets, f"make {target}"
 

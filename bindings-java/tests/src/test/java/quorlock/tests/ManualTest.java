@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -25,15 +26,31 @@ class ManualTest extends ServerTest {
     Path folder;
 
     private static List<String> blocks(String page, String language) throws IOException {
-        Pattern block = Pattern.compile("^```" + language + "\n(.*?)^```$", Pattern.DOTALL | Pattern.MULTILINE);
-        List<String> found = block.matcher(Files.readString(Testbed.ROOT.resolve(page))).results().map(it -> it.group(1)).toList();
+        List<String> found = blocksOf(Files.readString(Testbed.ROOT.resolve(page)), language);
         assertFalse(found.isEmpty(), page);
+        return found;
+    }
+
+    private static List<String> blocksOf(String text, String language) {
+        Pattern block = Pattern.compile("^```" + language + "\n(.*?)^```$", Pattern.DOTALL | Pattern.MULTILINE);
+        return block.matcher(text).results().map(it -> it.group(1)).toList();
+    }
+
+    /** Returns the Java programs of every page under docs/. */
+    private static List<String> examples() throws IOException {
+        List<String> found = new ArrayList<>();
+        try (Stream<Path> files = Files.walk(Testbed.ROOT.resolve("docs"))) {
+            for (Path page : files.filter(file -> file.toString().endsWith(".md")).sorted().toList()) {
+                found.addAll(blocksOf(Files.readString(page), "java"));
+            }
+        }
+        assertTrue(found.containsAll(blocks("docs/java.md", "java")));
         return found;
     }
 
     @TestFactory
     Stream<DynamicTest> everyExampleRunsAndLeavesNothingLocked() throws IOException {
-        return blocks("docs/java.md", "java").stream().map(source -> DynamicTest.dynamicTest(className(source), () -> {
+        return examples().stream().map(source -> DynamicTest.dynamicTest(className(source), () -> {
             Path file = Files.writeString(folder.resolve(className(source) + ".java"), source.replace("redis://localhost", url));
             try (Jvm jvm = new Jvm(Jvm.JAVA, List.of("-XX:TieredStopAtLevel=1", "-cp", Jvm.JAR.toString(), file.toString()))) {
                 // After SIGTERM, the hook and the end of main race to end the JVM.
