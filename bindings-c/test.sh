@@ -113,7 +113,7 @@ header() {
 # Each program or function of the manual compiles as it stands there.
 readme() {
     awk -v to="$work/readme" '/^```c( fragment)?$/ { file = to (++n) ".c"; next } /^```$/ { file = "" } file { print >file }' \
-        bindings-c/README.md docs/*.md
+        bindings-c/README.md docs/*.md docs/reference/*.md
     for source in "$work"/readme*.c; do
         # shellcheck disable=SC2086
         gcc -std=c11 $strict -c "$source" -o "${source%.c}.o" $flags
@@ -151,7 +151,8 @@ non_blocking() {
 }
 loops() { (flags="$flags $(pkg-config --cflags --libs libuv)" && program loops); }
 scopes() {
-    awk -v to="$work/page" '/^```cpp$/ { file = to (++n) ".cc"; next } /^```$/ { file = "" } file { print >file }' docs/c.md
+    awk -v to="$work/page" '/^```cpp$/ { file = to (++n) ".cc"; next } /^```$/ { file = "" } file { print >file }' \
+        docs/c.md docs/reference/c.md
     sed -i "s|redis://localhost|unix://$work/redis.sock|" "$work"/page*.cc
     server
     for source in "$tests/scopes.cc" "$tests/handlers.cc" "$work"/page*.cc; do

@@ -26,7 +26,7 @@ def read_budgets():
 
 
 def read(corner, parse_cell):
-    text = (ROOT / "docs/backends.md").read_text()
+    text = (ROOT / "docs/reference/failures.md").read_text()
     header, _, *rows = re.search(rf"^\| {corner} \|.*?(?=\n\n)", text, re.MULTILINE | re.DOTALL)[0].splitlines()
     backends = split(header)[1:]
     return {(row, backend): parse_cell(cell) for row, *cells in map(split, rows) for backend, cell in zip(backends, cells, strict=True)}

@@ -1,4 +1,4 @@
-"""Runs every event on every backend, and compares the result with the table in docs/backends.md."""
+"""Runs every event on every backend, and compares the result with the table in docs/reference/failures.md."""
 
 import asyncio
 import contextlib

@@ -71,8 +71,8 @@ def worker(page, build, work, **more):
     return Recipe(page, Loop, "report", build, work, **more)
 
 
-def election(build, work, **more):
-    return Recipe("leader-election", Election, "scheduler", build, work, **more)
+def election(build, work, page="reference/elections", **more):
+    return Recipe(page, Election, "scheduler", build, work, **more)
 
 
 CURRENT = "quorlock.current_lease()"
@@ -139,7 +139,7 @@ RECIPES = {
         "java", java("Worker", "Worker.java"), ("System.out.println(lease.fence());", "while (example.Work.step(lease.fence())) {}")
     ),
     "rust_worker": worker("rust", rust("worker.rs"), ('println!("fencing token {}", lease.fence())', "while work::step(lease.fence()).await {}")),
-    "python_election": election(script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)")),
+    "python_election": election(script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)"), page="leader-election"),
     "asyncio_election": election(script("python", "async_leader.py"), ("asyncio.sleep(0.1)", "work.uncancellable_step(term.fence)")),
     "node_election": election(script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence)"), sigint=True),
     "node_election_signal": election(  # This throws what `fetch` does.

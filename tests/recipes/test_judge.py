@@ -39,7 +39,8 @@ def export(number: int):
 
 def old(name, work=None, *changes):
     recipe = RECIPES[name]
-    return replace(recipe, commit="10eea2c9", work=work or recipe.work, changes=[*recipe.changes, *changes])
+    page = {"reference/elections": "leader-election"}.get(recipe.page, recipe.page)  # where that release printed it
+    return replace(recipe, commit="10eea2c9", page=page, work=work or recipe.work, changes=[*recipe.changes, *changes])
 
 
 def old_fastapi(endpoint):

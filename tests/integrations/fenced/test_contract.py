@@ -17,7 +17,7 @@ from .recipes import ORMS, recipes
 pytestmark = pytest.mark.slow
 HERE = Path(__file__).parent
 COLUMNS = [["postgresql"], ["mysql", "mysql-9"], ["sqlite"]]
-ROWS = re.findall(r"^\| \[(.+)\]\(orms\.md#(.+)\) \| (\S+) \|(.*)\|$", (ROOT / "docs/sql-fencing.md").read_text(), re.MULTILINE)
+ROWS = re.findall(r"^\| \[(.+)\]\(#(.+)\) \| (\S+) \|(.*)\|$", (ROOT / "docs/orms.md").read_text(), re.MULTILINE)
 CELLS = [
     case(database, library, anchor, language)
     for library, anchor, language, cells in ROWS

@@ -1,7 +1,7 @@
 //! Faults that make a server lose locks: restarts, replacements, failovers, eviction and clock steps.
 //!
 //! Two holders are excused only by an [`Event::LockLost`] for the token of one of them. It is recorded for the tokens that a fault really removed or
-//! shortened, and only if the README does not promise that the restart guard covers the fault.
+//! shortened, and only if the manual does not promise that the restart guard covers the fault.
 
 use crate::clock::{MS, SECOND, Us, now};
 use crate::faults::Kind;

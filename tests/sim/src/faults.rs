@@ -1,4 +1,4 @@
-//! The faults, and which guarantees the README disclaims for each. Faults that lose data are in `data_loss.rs`.
+//! The faults, and which guarantees the manual disclaims for each. Faults that lose data are in `data_loss.rs`.
 
 use crate::clock::{SECOND, Us, now};
 use crate::history::{Event, Guarantee};
