@@ -790,6 +790,20 @@ def readme(language: str) -> None:
                 assert state == "paid" and fence > 0, (block, state, fence)
 
 
+def readme_as_printed(_: str) -> None:
+    """The README's Python programs and its `quorlock run` need nothing but a server: their folder is empty."""
+    text = (ROOT / "README.md").read_text()
+    assert not re.search(r"^```\w+ fragment$", text, re.MULTILINE), "the README has a block that is no whole program"
+    programs = [[PYTHON, "-c", block] for block in re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)]
+    (arguments,) = re.findall(r"^quorlock (run .*)$", text, re.MULTILINE)
+    for argv in [*programs, [str(WORK / "venv/bin/quorlock"), *shlex.split(arguments, comments=True)]]:
+        with Bed() as bed, tempfile.TemporaryDirectory() as folder:
+            url = bed.servers(1)
+            with Process([word.replace("redis://localhost", url) for word in argv], "", cwd=folder) as process:
+                code, output, errors = process.end()
+            assert code == 0, (argv, code, output, errors)
+
+
 def first_lines_on_stores(_: str) -> None:
     """The first lock of the README, with the URL of each store."""
     for store in ("postgresql", "etcd", "mysql", "zookeeper"):
@@ -965,7 +979,7 @@ def main(words: list[str]) -> int:
     }
     tests: list[tuple[str, Callable[[str], None], str]]
     tests = [(f"{test.__name__} {language}", test, language) for test, them in programs.items() for language in them]
-    checks = (documents, first_lines_on_stores, readme_rights, links, search_terms, picture)
+    checks = (documents, readme_as_printed, first_lines_on_stores, readme_rights, links, search_terms, picture)
     tests += [(test.__name__, test, "") for test in checks]
     tests = [test for test in tests if not words or any(word in test[0] for word in words)]
     prepare()
