@@ -1,7 +1,7 @@
 # The documentation site.
 
 .PHONY: docs
-docs: setup-doxygen $(TARGET)/site-tools/.made ## build the documentation site into target/site
+docs: setup-doxygen setup-java $(TARGET)/site-tools/.made ## build the documentation site into target/site
 	site/build.sh
 
 .PHONY: test-docs

@@ -7,7 +7,7 @@ tools=target/site-tools/bin
 work=target/docs
 site=target/site
 rm -rf "$work" "$site"
-mkdir -p "$work/c"
+mkdir -p "$work/c" "$work/cpp"
 
 rustdoc() {
     local target=${CARGO_TARGET_DIR:-target}
@@ -22,6 +22,7 @@ trap wait EXIT
 
 $tools/python site/stage.py "$work/pages"
 doxygen site/Doxyfile
+doxygen site/Doxyfile-cpp
 echo "ok C header: every name is documented"
 site/node_modules/.bin/typedoc --options site/typedoc.json --out "$work/pages/reference/typescript"
 echo "ok TypeScript: every name is documented"
@@ -32,8 +33,14 @@ wait $rust
 echo "ok Rust: the links of its reference lead somewhere"
 mv "$work/rust" "$site/reference/rust"
 
-# rustdoc checks its own.
-$tools/lychee --quiet --offline --include-fragments --no-progress --exclude-path reference/rust/ "$site"
+# Maven works on a copy, because the Java tests may be using its build folder. Javadoc needs no native library.
+cp -r bindings-java "$work/bindings-java"
+mvn --batch-mode --quiet -f "$work/bindings-java/pom.xml" -Dquorlock.root="$PWD/$work" compile javadoc:aggregate
+mv "$work"/target/java/build/*/reports/apidocs "$site/reference/java"
+echo "ok Java: the links of its reference lead somewhere"
+
+# rustdoc and Javadoc check their own.
+$tools/lychee --quiet --offline --include-fragments --no-progress --exclude-path reference/rust/ --exclude-path reference/java/ "$site"
 echo "ok links: the site's own, with their anchors"
 if grep -rEl --include='*.html' '<(script|img|link|iframe)[^>]* (src|href)="(https?:)?//' "$site"; then
     echo "these pages load something from other hosts" >&2

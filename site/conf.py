@@ -55,9 +55,10 @@ toc_object_entries_show_parents = "hide"
 c_maximum_signature_line_length = 90
 autodoc_member_order = "bysource"
 autodoc_preserve_defaults = True
+autodoc_mock_imports = ["django", "redis"]
 napoleon_use_rtype = False
 
-breathe_projects = {"c": str(C)}
+breathe_projects = {"c": str(C), "cpp": str(ROOT / "target/docs/cpp/xml")}
 breathe_default_project = "c"
 breathe_domain_by_extension = {"h": "c"}
 

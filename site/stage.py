@@ -63,7 +63,7 @@ def main(out: Path) -> None:
         text = LINK.sub(partial(relink, folder), text)
         if page == "README.md":
             text += (ROOT / "site/nav.md").read_text()
-        elif folder != "docs":
+        elif not page.startswith("docs/"):
             text = ORPHAN + text
         write(staged(page), text)
     for source in sources:

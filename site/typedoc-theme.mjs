@@ -1,6 +1,6 @@
 // Signatures tell the types of parameters and results, with links: they are not listed once more below. Members follow their class
 // without headings for each kind, so that the list of contents has names only.
-import { PageEvent } from 'typedoc'
+import { Converter, PageEvent, ReflectionKind } from 'typedoc'
 import { MarkdownTheme, MarkdownThemeContext } from 'typedoc-plugin-markdown'
 
 class Context extends MarkdownThemeContext {
@@ -13,10 +13,19 @@ class Theme extends MarkdownTheme {
   }
 }
 
+// redlock.d.ts ends with `export =`, which TypeDoc takes for the name of a class, and of a namespace that repeats the module.
+function nameRedlock4({ project }) {
+  const redlock = project.getChildByName('redlock')
+  for (const repeat of redlock.getChildrenByKind(ReflectionKind.Namespace | ReflectionKind.Reference)) project.removeReflection(repeat)
+  redlock.getChildByName(['export=']).name = 'Redlock4'
+}
+
 export function load(app) {
+  app.converter.on(Converter.EVENT_RESOLVE_BEGIN, nameRedlock4)
   app.renderer.defineTheme('short', Theme)
   app.renderer.on(PageEvent.END, (page) => {
     page.contents = page.contents
+      .replace(/^# (telemetry|redlock)\n/, '# quorlock/$1\n')
       .replace(/^# (.+)/, '# Node: `$1`')
       .replace(/^#+ (Constructors|Properties|Methods|Call Signature)\n\n/gm, '')
       .replace(/^#+ (Implements|Throws)\n\n(- )?/gm, '$1 ')
