@@ -35,6 +35,8 @@ mv "$work/rust" "$site/reference/rust"
 
 # Maven works on a copy, because the Java tests may be using its build folder. Javadoc needs no native library.
 cp -r bindings-java "$work/bindings-java"
+# Javadoc cannot mix modules with the starter, which has no descriptor.
+find "$work/bindings-java" -name module-info.java -delete
 mvn --batch-mode --quiet -f "$work/bindings-java/pom.xml" -Dquorlock.root="$PWD/$work" compile javadoc:aggregate
 mv "$work"/target/java/build/*/reports/apidocs "$site/reference/java"
 echo "ok Java: the links of its reference lead somewhere"

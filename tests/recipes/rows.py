@@ -64,7 +64,7 @@ def cron(build):
 
 def spring_service(host, lock, build, work, *changes, **more):
     """The page's services make one write. For long work, its text says which check to put between the steps."""
-    return Recipe("frameworks/spring", host, lock, build, work, changes, ready=("Started Web", 1), **more)
+    return Recipe("reference/spring", host, lock, build, work, changes, ready=("Started Web", 1), **more)
 
 
 def worker(page, build, work, **more):

@@ -28,7 +28,7 @@ public class Stock {
     }
 
     private boolean readPayAndWrite(long item, long buyer) throws InterruptedException {
-        if (db.sql("SELECT EXISTS (SELECT FROM orders WHERE buyer = ?)").param(buyer).query(Boolean.class).single()) {
+        if (db.sql("SELECT EXISTS (SELECT FROM sales WHERE buyer = ?)").param(buyer).query(Boolean.class).single()) {
             return true; // The buyer has retried after an error.
         }
         int quantity = db.sql("SELECT quantity FROM stock WHERE item = ?").param(item).query(Integer.class).single();
@@ -36,12 +36,12 @@ public class Stock {
             return false;
         }
         Thread.sleep(100); // the payment
-        db.sql("INSERT INTO orders VALUES (?)").param(buyer).update();
+        db.sql("INSERT INTO sales VALUES (?)").param(buyer).update();
         db.sql("UPDATE stock SET quantity = ? WHERE item = ?").params(quantity - 1, item).update();
         return true;
     }
 
     public int sold() {
-        return db.sql("SELECT COUNT(*) FROM orders").query(Integer.class).single();
+        return db.sql("SELECT COUNT(*) FROM sales").query(Integer.class).single();
     }
 }

@@ -13,14 +13,14 @@ import quorlock.testbed.Testbed;
 
 class ManualTest {
     @Test
-    void theSpringPageShowsTheTestedApplicationWithoutItsImports() throws IOException {
+    void theSpringReferenceShowsTheTestedApplicationWithoutItsImports() throws IOException {
         Path example = Testbed.ROOT.resolve("bindings-java/spring-boot-tests/src/test/java/example");
         List<String> sources = new ArrayList<>();
         for (String file : List.of("Application.java", "Stock.java", "Orders.java", "Reports.java")) {
             String source = Files.readString(example.resolve(file));
             sources.add("// " + file + "\n" + source.substring(source.indexOf("\n@") + 1));
         }
-        String page = Files.readString(Testbed.ROOT.resolve("docs/frameworks/spring.md"));
+        String page = Files.readString(Testbed.ROOT.resolve("docs/reference/spring.md"));
         Pattern block = Pattern.compile("```java[^\n]*\n(.*?)```", Pattern.DOTALL);
         assertEquals(sources, block.matcher(page).results().map(match -> match.group(1)).toList());
     }
