@@ -20,6 +20,8 @@ from urllib.parse import urlsplit
 ITEMS, BUYERS = 100, 1000
 TTL = 3
 """As in application.properties."""
+ARRIVAL_INTERVAL = 0.015
+"""Buyers arrive much faster than the shop sells, and some of them just after a flush."""
 HANG_LIMIT = 300
 
 
@@ -102,6 +104,7 @@ class Instance:
 
 def buy(buyer: int, instances: list[Instance], fenced: bool) -> tuple[bool, int]:
     """Returns whether the buyer got an item, and how often it has retried."""
+    time.sleep(buyer * ARRIVAL_INTERVAL)
     for retries in range(20):
         if (answer := instances[(buyer + retries) % 2].request("POST", f"/buy?buyer={buyer}&fenced={fenced}")) is not None:
             return answer == "true", retries
@@ -110,15 +113,15 @@ def buy(buyer: int, instances: list[Instance], fenced: bool) -> tuple[bool, int]
 
 
 def inject_faults(instance: Instance, other: Instance, redis: Server) -> None:
-    other.await_sold(10)
+    for count in (5, 10, 15, 20, 25):
+        other.await_sold(count)
+        redis.ask("flush 0")
+    print("Redis is flushed five times")
+    other.await_sold(40)
     instance.freeze_as_holder(redis)
     print(f"{instance.name} freezes for {2 * TTL} s while it holds the lock, whose TTL is {TTL} s")
     time.sleep(2 * TTL)
     instance.thaw()
-    for count in (50, 60, 70, 80, 90):
-        other.await_sold(count)
-        redis.ask("flush 0")
-    print("Redis is flushed five times")
 
 
 def main() -> int:
