@@ -47,7 +47,7 @@ final class Database {
         return new Source(null, Errors.notNull("connection", connection));
     }
 
-    private Database(Connection connection, boolean isBorrowed) throws SQLException {
+    Database(Connection connection, boolean isBorrowed) throws SQLException {
         this.connection = connection;
         this.isBorrowed = isBorrowed;
         dialect = connection.getMetaData().getDatabaseProductName().toLowerCase(Locale.ROOT).replace("mariadb", "mysql");

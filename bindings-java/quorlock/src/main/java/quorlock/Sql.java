@@ -51,16 +51,15 @@ public final class Sql {
     /** Like {@link #claimFence(Connection, Lease)}, with a {@link FencedTransaction#waitTime} and {@link FencedTransaction#idleTimeout}. */
     public static void claimFence(Connection connection, Lease lease, @Nullable Duration waitTime, @Nullable Duration idleTimeout)
             throws SQLException {
-        Database.of(connection).use(database -> {
-            Claim.inOpenTransaction(database, Errors.notNull("lease", lease), waitTime, idleTimeout).run();
-            return null;
-        });
+        Database database = new Database(Errors.notNull("connection", connection), false);
+        Claim.inOpenTransaction(database, Errors.notNull("lease", lease), waitTime, idleTimeout).run();
     }
 
-    /** Records what became of a transaction that you have ended after {@link #claimFence}, for the lease's later errors. */
+    /** Records what became of a transaction under {@code lease} that you have ended yourself, for the lease's later errors. */
     public static void recordOutcome(Lease lease, TransactionOutcome outcome) {
         String name = Errors.notNull("outcome", outcome).name().toLowerCase(Locale.ROOT).replace('_', ' ');
         Native.call("sql.recordOutcome", Errors.notNull("lease", lease).handle, name);
+        lease.mustOutlastCommit = false;
     }
 
     /** Creates the table {@code quorlock_fences} unless it exists. Several processes may do so concurrently. */

@@ -1,6 +1,9 @@
 package shop;
 
+import jakarta.persistence.AttributeConverter;
+import jakarta.persistence.Convert;
 import jakarta.persistence.ElementCollection;
+import jakarta.persistence.Embeddable;
 import jakarta.persistence.Entity;
 import jakarta.persistence.Id;
 import java.util.ArrayList;
@@ -15,4 +18,27 @@ public class Item {
 
     @ElementCollection
     public List<String> tags = new ArrayList<>();
+
+    public Size size;
+
+    @Convert(converter = AsText.class)
+    public StringBuilder note;
+
+    @Embeddable
+    public static class Size {
+        public Integer width;
+    }
+
+    /** Its values have no {@code equals}, like many that are stored as JSON. */
+    public static class AsText implements AttributeConverter<StringBuilder, String> {
+        @Override
+        public String convertToDatabaseColumn(StringBuilder note) {
+            return note == null ? null : note.toString();
+        }
+
+        @Override
+        public StringBuilder convertToEntityAttribute(String text) {
+            return text == null ? null : new StringBuilder(text);
+        }
+    }
 }

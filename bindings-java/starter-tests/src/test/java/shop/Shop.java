@@ -20,13 +20,18 @@ public class Shop {
     /** With open-in-view, the entity stays in the request's EntityManager. */
     @PostMapping("/buy")
     public void buy() {
-        items.findById(1L).orElseThrow();
-        stock.decrease(1, 1);
+        stock.decrease(items.findById(1L).orElseThrow().id, 1);
     }
 
     @PostMapping("/buy-unfenced")
     public void buyUnfenced() {
         Item item = items.findById(1L).orElseThrow();
         work.unfencedInNew(() -> item.quantity--);
+    }
+
+    @PostMapping("/buy-through-facade")
+    public void buyThroughFacade() {
+        Item item = items.findById(1L).orElseThrow();
+        work.withoutTransaction(() -> items.save(item));
     }
 }

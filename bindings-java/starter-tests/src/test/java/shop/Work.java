@@ -54,4 +54,9 @@ public class Work {
     public void unfencedInNew(Runnable work) {
         work.run();
     }
+
+    @WithLock(name = "'stock/1'")
+    public void withoutTransaction(Runnable work) {
+        work.run();
+    }
 }

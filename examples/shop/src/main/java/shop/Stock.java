@@ -15,14 +15,14 @@ public class Stock {
 
     /** Returns false if the item is sold out. */
     @WithLock(name = "'stock/' + #item", waitTime = "30s", fenced = true)
-    @Transactional(rollbackFor = InterruptedException.class)
+    @Transactional
     public boolean sell(long item, long buyer) throws InterruptedException {
         return readPayAndWrite(item, buyer);
     }
 
     /** The same with only the lock, for comparison. */
     @WithLock(name = "'stock/' + #item", waitTime = "30s")
-    @Transactional(rollbackFor = InterruptedException.class)
+    @Transactional
     public boolean sellUnfenced(long item, long buyer) throws InterruptedException {
         return readPayAndWrite(item, buyer);
     }

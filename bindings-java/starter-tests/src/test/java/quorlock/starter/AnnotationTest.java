@@ -7,15 +7,19 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.annotation.PostConstruct;
 import java.io.IOException;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.scheduling.annotation.Async;
@@ -95,9 +99,11 @@ class AnnotationTest {
     void aValueThatWouldNotNameOneLockIsRefused() {
         withShop((shop, client) -> {
             Contexts.assertContains(assertThrows(InvalidArgumentException.class, () -> shop.byValue(null)).getMessage(), "is null");
-            for (Object value : List.of(new Object(), new long[] {1})) {
+            for (Object value : List.of(new Object(), new long[] {1}, Optional.of(new Object()), Optional.of(new byte[1]))) {
                 Contexts.assertContains(assertThrows(InvalidArgumentException.class, () -> shop.byValue(value)).getMessage(), "toString");
             }
+            assertEquals("any/Optional[ada@cafe.org]", shop.byValue(Optional.of("ada@cafe.org")));
+            assertThrows(InvalidArgumentException.class, () -> shop.byValue(List.of(1, 2)));
             assertThrows(InvalidArgumentException.class, () -> shop.byProperty(null));
             assertThrows(InvalidArgumentException.class, () -> shop.all(List.of()));
         });
@@ -158,6 +164,19 @@ class AnnotationTest {
         public void run() {}
     }
 
+    static class Initializing implements InitializingBean {
+        @Override
+        @WithLock(name = "'a'")
+        public void afterPropertiesSet() {}
+    }
+
+    @WithLock(name = "'a'")
+    @Retention(RetentionPolicy.RUNTIME)
+    @interface Composed {}
+
+    @Composed
+    static class WholeClass {}
+
     static class Reactive {
         @WithLock(name = "'a'")
         public Mono<String> run() {
@@ -205,6 +224,8 @@ class AnnotationTest {
             FinalClass   | its class is final
             Asynchronous | it is @Async
             Initializer  | @PostConstruct
+            Initializing | without the proxy
+            WholeClass   | belongs on methods
             Reactive     | its Mono would do the work after the release
             Deferred     | its CompletableFuture would
             Unquoted     | stock is neither text nor a parameter

@@ -57,7 +57,7 @@ class OperationsTest {
                 "management.endpoint.health.show-details=always")) {
             Await.until("the application is healthy", () -> app.send("GET", "/actuator/health/quorlock").join().statusCode() == 200);
 
-            app.bean(LockRegistry.class).obtain("orders").lock();
+            assertTrue(app.bean(LockRegistry.class).obtain("orders").tryLock());
             assertTrue(bed.isHeld("orders"));
             LockConfiguration report = new LockConfiguration(Instant.now(), "report", Duration.ofMinutes(10), Duration.ZERO);
             app.bean(LockProvider.class).lock(report).orElseThrow().unlock();

@@ -56,6 +56,7 @@ class PropertiesTest {
                 }));
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.ttl=0s"), "ttl = 0");
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.drain=-1s"), "quorlock.drain");
+        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.waitTime=5"), "quorlock.fence.wait-time = \"5\"");
     }
 
     @Test
@@ -78,6 +79,8 @@ class PropertiesTest {
         String urls = bed.ask("servers 3").replace(" ", ", ");
         Contexts.PLAIN.withPropertyValues("quorlock.url=" + urls)
                 .run(context -> assertEquals(3, context.getBean(Client.class).addresses().size()));
+        Contexts.PLAIN.withPropertyValues("quorlock.url[0]=" + bed.ask("url 0"), "quorlock.url[1]=" + bed.ask("url 1"),
+                "quorlock.url[2]=" + bed.ask("url 2")).run(context -> assertEquals(3, context.getBean(Client.class).addresses().size()));
         String cluster = urls.replace(", redis://", ",");
         Contexts.PLAIN.withPropertyValues("quorlock.url=" + cluster)
                 .run(context -> assertEquals(1, context.getBean(Client.class).addresses().size()));

@@ -7,8 +7,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.persistence.EntityManager;
 import java.net.http.HttpResponse;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -22,6 +24,8 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Configuration;
@@ -45,6 +49,7 @@ import quorlock.spring.boot.CurrentLease;
 import quorlock.testbed.Await;
 import quorlock.testbed.Jdbc;
 import quorlock.testbed.Testbed;
+import shop.Bin;
 import shop.Item;
 import shop.Items;
 import shop.Sale;
@@ -81,6 +86,7 @@ abstract class TransactionTest {
 
     @BeforeEach
     void fillStock() {
+        jdbc.update("DELETE FROM bin");
         jdbc.update("DELETE FROM item_tags");
         jdbc.update("DELETE FROM item");
         jdbc.update("INSERT INTO item (id, quantity) VALUES (1, 100), (2, 100)");
@@ -118,6 +124,12 @@ abstract class TransactionTest {
     private void loseLease() {
         redis.ask("flush 0");
         assertThrows(Exception.class, CurrentLease.get().confirmAsync()::join);
+    }
+
+    private TransactionTemplate readCommitted() {
+        TransactionTemplate template = new TransactionTemplate(caller.getTransactionManager());
+        template.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
+        return template;
     }
 
     private static void assertRefused(String reason, Runnable call) {
@@ -190,12 +202,15 @@ abstract class TransactionTest {
         assertEquals(99, quantity());
         assertEquals(List.of(true), log.getAll().lines().filter(line -> line.contains("in its caller's transaction"))
                 .map(line -> line.contains("Work.unfenced runs")).toList());
+        assertFalse(log.getAll().contains("before its Spring transaction commits"), log::getAll);
     }
 
     @Test
     void anUnfencedMethodWarnsOfEntitiesFromOpenInView(CapturedOutput log) {
         assertEquals(200, first.send("POST", "/buy-unfenced").join().statusCode());
         Contexts.assertContains(log.getAll(), "Work.unfencedInNew may see outdated entities");
+        assertEquals(200, first.send("POST", "/buy-through-facade").join().statusCode());
+        Contexts.assertContains(log.getAll(), "Work.withoutTransaction may see outdated entities");
     }
 
     @Test
@@ -213,10 +228,8 @@ abstract class TransactionTest {
 
     @Test
     void cleanEntitiesAreRefreshedDeletedOnesForgottenAndNewOnesKept() {
-        TransactionTemplate readCommitted = new TransactionTemplate(caller.getTransactionManager());
-        readCommitted.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
         Sale sale = new Sale();
-        readCommitted.executeWithoutResult(status -> {
+        readCommitted().executeWithoutResult(status -> {
             Item loaded = item(1);
             assertEquals(List.of(), List.copyOf(loaded.tags));
             assertEquals(100, item(2).quantity);
@@ -232,6 +245,67 @@ abstract class TransactionTest {
         });
         assertEquals(98, quantity());
         assertEquals(1, jdbc.queryForObject("SELECT COUNT(*) FROM sale WHERE id = ?", Integer.class, sale.id));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aChangeThroughAnEarlierReferenceIsSavedOrIsAConflict(boolean isCollection) {
+        jdbc.update("UPDATE item SET width = 1");
+        Consumer<Runnable> changeAfterClaim = meanwhile -> readCommitted().executeWithoutResult(status -> {
+            List<String> tags = item(1).tags;
+            Item.Size size = item(1).size;
+            int count = tags.size();
+            meanwhile.run();
+            work.fenced(() -> {});
+            if (isCollection) {
+                tags.add("tag " + count);
+            } else {
+                size.width++;
+            }
+        });
+        changeAfterClaim.accept(() -> {});
+        assertThrows(ConflictException.class, () -> changeAfterClaim.accept(() -> buyOnSecond().join()));
+        assertEquals(2, jdbc.queryForObject("SELECT width + (SELECT COUNT(*) FROM item_tags) FROM item WHERE id = 1", Integer.class));
+    }
+
+    @Test
+    void aDeletionThatWouldDetachALiveEntityIsAConflict() {
+        jdbc.update("INSERT INTO bin (id, item_id) VALUES (1, 1)");
+        assertThrows(ConflictException.class, () -> readCommitted().executeWithoutResult(status -> {
+            Item item = first.bean(EntityManager.class).find(Bin.class, 1L).item;
+            second.bean(JdbcTemplate.class).update("DELETE FROM bin");
+            work.fenced(() -> item.quantity--);
+        }));
+    }
+
+    @Test
+    void aConvertedValueWithoutEqualsIsNoChange() {
+        jdbc.update("UPDATE item SET note = 'fragile'");
+        caller.executeWithoutResult(status -> {
+            Item item = item(1);
+            work.fenced(() -> item.quantity--);
+        });
+        assertEquals(99, quantity());
+        assertRefused("(note)", () -> caller.executeWithoutResult(status -> {
+            item(1).note.append("!");
+            work.fenced(() -> {});
+        }));
+    }
+
+    @Test
+    void aLossInterruptsNeitherTheCommitNorItsCallbacks() {
+        work.fenced(() -> {
+            decrement();
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void beforeCommit(boolean readOnly) {
+                    loseLease();
+                    CurrentLease.get().lost().join();
+                    assertEquals(Optional.empty(), first.bean(Client.class).lock("other").call(it -> it.awaitLost(Duration.ofMillis(200))));
+                }
+            });
+        });
+        assertEquals(99, quantity());
     }
 
     @Test
@@ -305,5 +379,10 @@ abstract class TransactionTest {
                 .withBean(Work.class)
                 .run(context -> context.getBean(Work.class).fenced(() -> new JdbcTemplate(dataSource).update("UPDATE item SET quantity = 7")));
         assertEquals(7, quantity());
+        Contexts.inMemory().withUserConfiguration(TransactionsFirst.class)
+                .withBean("dataSource", DataSource.class, () -> new DriverManagerDataSource(jdbcUrl))
+                .withBean(PlatformTransactionManager.class, () -> new DataSourceTransactionManager(dataSource))
+                .withBean(Work.class)
+                .run(context -> assertRefused("has no transaction", () -> context.getBean(Work.class).fencedInNamed(() -> {})));
     }
 }

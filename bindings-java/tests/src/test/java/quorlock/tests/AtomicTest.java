@@ -66,7 +66,7 @@ class AtomicTest extends ServerTest {
         Replacement list = client.atomic().replace("list", Replacement.Kind.LIST);
         assertEquals(1500, list.progress(sizes::add).with(IntStream.range(0, 1500).boxed().toList()));
         assertEquals(1500, sizes.get(sizes.size() - 1));
-        Iterable<Integer> failing = IntStream.range(0, 3000).map(i -> 1 / (2500 - i)).boxed()::iterator;
+        Iterable<Integer> failing = () -> IntStream.range(0, 3000).map(i -> 1 / (2500 - i)).iterator();
         assertThrows(ArithmeticException.class, () -> joinOrThrow(list.withAsync(failing)));
         assertEquals("1500", testbed.ask("cmd 0 LLEN list"));
         Await.until("the temporary key is deleted", () -> testbed.ask("cmd 0 KEYS *shadow*").equals("[]"));
@@ -78,8 +78,8 @@ class AtomicTest extends ServerTest {
     @Test
     void aValueOfAnotherTypeIsNamedButNotShown() {
         Atomic atomic = client.atomic();
-        CompletableFuture<Reply> update = atomic.fencedUpdateAsync(List.of("k"), 1, "return 1", "a", new StringBuilder("secret"));
-        assertEquals("args[1] = an instance of java.lang.StringBuilder: must be a String, a byte[] or a Number",
+        CompletableFuture<Reply> update = atomic.fencedUpdateAsync(List.of("k"), 1, "return 1", "a", Optional.of("secret"));
+        assertEquals("args[1] = an instance of java.util.Optional: must be a String, a byte[] or a Number",
                 assertThrows(InvalidArgumentException.class, () -> joinOrThrow(update)).getMessage());
         assertThrows(InvalidArgumentException.class, () -> atomic.replace("k", Replacement.Kind.HASH).with(List.of("field", "value")));
         assertThrows(InvalidArgumentException.class, () -> atomic.compareAndSet("k", null, "half of a pair: \ud83d"));

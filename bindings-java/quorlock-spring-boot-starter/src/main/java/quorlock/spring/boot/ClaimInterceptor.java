@@ -1,13 +1,19 @@
 package quorlock.spring.boot;
 
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import quorlock.LockLostException;
 
-/** Ties a method's lock to its transaction, and fences that. It follows Spring's transaction interceptor. */
+/**
+ * Ties a method's lock to its transaction, fences that, and runs the method. It follows Spring's transaction interceptor.
+ *
+ * <p>A loss interrupts the thread only in here. During the commit, that would close a virtual thread's connection.
+ */
 final class ClaimInterceptor implements MethodInterceptor {
     private final Supplier<Fences> fences;
 
@@ -18,28 +24,42 @@ final class ClaimInterceptor implements MethodInterceptor {
     @Override
     public @Nullable Object invoke(MethodInvocation invocation) throws Throwable {
         LockedCall call = LockedCall.innermost();
-        LockedMethod method = call.method;
         LockedTransaction transaction = LockedTransaction.current();
         boolean joins = transaction != null && transaction.equals(call.callers);
-        if (!method.isFenced()) {
-            warnOfEarlierReads(call, joins);
-            if (transaction != null) {
-                transaction.keepLock(call);
-            }
-            return invocation.proceed();
+        if (transaction != null) {
+            transaction.add(call, joins);
         }
-        if (transaction == null || TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
-            throw new IllegalTransactionStateException(method + " has fenced = true, but runs "
-                    + (transaction == null ? "without a transaction: add @Transactional" : "in a read-only transaction, and a claim writes"));
+        AtomicReference<@Nullable Object> result = new AtomicReference<>();
+        try {
+            call.lock.run(nested -> {
+                if (call.method.isFenced()) {
+                    result.set(runFenced(invocation, call, transaction, joins));
+                } else {
+                    warnOfEarlierReads(call, joins);
+                    result.set(invocation.proceed());
+                }
+            });
+        } catch (LockLostException lost) {
+            call.reportUnlessFenced(lost);
         }
-        transaction.keepLock(call);
+        return result.get();
+    }
+
+    private @Nullable Object runFenced(MethodInvocation invocation, LockedCall call, @Nullable LockedTransaction transaction, boolean joins)
+            throws Throwable {
+        if (transaction == null) {
+            throw new IllegalTransactionStateException(call.method + " has fenced = true, but runs without a transaction: add @Transactional");
+        }
+        if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
+            throw new IllegalTransactionStateException(call.method + " has fenced = true, which writes, but its transaction is read-only");
+        }
         fences.get().claim(call, transaction, invocation.getArguments());
-        call.fenced = transaction;
         Object result = invocation.proceed();
         if (joins) {
             // The next claim in this transaction would refuse unflushed changes, although this one covers them.
             Entities.inTransaction().forEach(Entities::flush);
         }
+        call.hasReturnedFenced = true;
         return result;
     }
 
@@ -51,8 +71,8 @@ final class ClaimInterceptor implements MethodInterceptor {
         if (joins) {
             call.method.warnOnce("runs in its caller's transaction, which may have read outdated data before the lock was acquired:"
                     + " set fenced = true, or take the lock before that transaction begins");
-        } else if (Entities.inTransaction().stream().anyMatch(Entities::areLoaded)) {
-            call.method.warnOnce("may see outdated entities, because the transaction's EntityManager has loaded some before the lock was"
+        } else if (Entities.ofThread().stream().anyMatch(Entities::areLoaded)) {
+            call.method.warnOnce("may see outdated entities, because the thread's EntityManager has loaded some before the lock was"
                     + " acquired: set fenced = true, which refreshes them, or set spring.jpa.open-in-view=false");
         }
     }

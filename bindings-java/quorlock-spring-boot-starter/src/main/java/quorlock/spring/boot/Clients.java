@@ -29,7 +29,7 @@ final class Clients {
     static Client create(QuorlockProperties properties, Environment environment) {
         Binder binder = Binder.get(environment);
         refuseUnknownProperties(binder);
-        String url = Objects.toString(properties.url(), "").strip();
+        String url = String.join(",", Objects.requireNonNullElse(properties.url(), List.of())).strip();
         // An empty value is probably an unset variable. The Redis settings may then differ from what other instances use.
         if (url.isEmpty() && properties.url() != null) {
             throw new InvalidArgumentException("quorlock.url = \"\": must not be empty");

@@ -2,6 +2,7 @@ package quorlock.spring.boot;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
@@ -10,17 +11,23 @@ import org.springframework.util.ClassUtils;
 
 /** The entities that a transaction has in memory. They answer reads without the database, so they may be older than the lock. */
 interface Entities {
-    /** Returns the persistence contexts of the current transaction. */
-    static List<Entities> inTransaction() {
-        return Jpa.IS_PRESENT ? Jpa.inTransaction() : List.of();
+    /** Returns the thread's persistence contexts. With open-in-view, it has one outside a transaction too. */
+    static List<Entities> ofThread() {
+        return Jpa.IS_PRESENT ? Jpa.ofThread() : List.of();
     }
+
+    static List<Entities> inTransaction() {
+        return ofThread().stream().filter(Entities::isInTransaction).toList();
+    }
+
+    boolean isInTransaction();
 
     boolean areLoaded();
 
     /** Throws if an entity has a change that is based on what was read before the claim. */
     void refuseChanges(LockedMethod method);
 
-    void refresh(LockedMethod method, @Nullable Object[] arguments);
+    void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction);
 
     void flush();
 
@@ -36,16 +43,12 @@ interface Entities {
             return ClassUtils.isPresent(name, Jpa.class.getClassLoader());
         }
 
-        private static List<Entities> inTransaction() {
+        private static List<Entities> ofThread() {
             List<Entities> found = new ArrayList<>();
             for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
                 if (resource instanceof EntityManagerHolder holder) {
-                    HibernateEntities hibernate = HAS_HIBERNATE ? HibernateEntities.of(holder.getEntityManager()) : null;
-                    if (hibernate == null) {
-                        found.add(new OtherProvider());
-                    } else if (hibernate.isInTransaction()) {
-                        found.add(hibernate);
-                    }
+                    Entities hibernate = HAS_HIBERNATE ? HibernateEntities.of(holder.getEntityManager()) : null;
+                    found.add(Objects.requireNonNullElseGet(hibernate, OtherProvider::new));
                 }
             }
             return found;
@@ -54,6 +57,11 @@ interface Entities {
 
     /** JPA itself cannot list the loaded entities. */
     final class OtherProvider implements Entities {
+        @Override
+        public boolean isInTransaction() {
+            return true;
+        }
+
         @Override
         public boolean areLoaded() {
             return false;
@@ -65,7 +73,7 @@ interface Entities {
         }
 
         @Override
-        public void refresh(LockedMethod method, @Nullable Object[] arguments) {}
+        public void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction) {}
 
         @Override
         public void flush() {}

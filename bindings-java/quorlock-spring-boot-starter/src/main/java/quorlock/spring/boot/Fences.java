@@ -2,16 +2,18 @@ package quorlock.spring.boot;
 
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.jdbc.UncategorizedSQLException;
 import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceUtils;
+import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.jdbc.support.SQLExceptionSubclassTranslator;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
@@ -40,7 +42,7 @@ final class Fences {
                 DataSourceUtils.releaseConnection(connection, database);
             }
             transaction.afterClaim(call, database);
-            outdated.forEach(entities -> entities.refresh(call.method, arguments));
+            outdated.forEach(entities -> entities.refresh(call.method, arguments, transaction));
         } catch (SQLException error) {
             String task = "fencing the transaction of " + call.method;
             throw Objects.requireNonNullElseGet(
@@ -48,24 +50,40 @@ final class Fences {
         }
     }
 
-    /** A connection in autocommit mode is bound to the thread too, if the caller has used it during the transaction. */
     private DataSource dataSource(LockedMethod method) throws SQLException {
+        Set<DataSource> open = withTransaction();
         if (!method.dataSource().isEmpty()) {
-            return beans.getBean(method.dataSource(), DataSource.class);
+            DataSource named = unwrap(beans.getBean(method.dataSource(), DataSource.class));
+            // A claim on another connection would never commit.
+            if (!open.contains(named)) {
+                throw new IllegalTransactionStateException("dataSource = \"" + method.dataSource() + "\" of " + method
+                        + " has no transaction on this thread: name the bean that the transaction manager uses");
+            }
+            return named;
         }
-        List<DataSource> found = new ArrayList<>();
+        if (open.size() != 1) {
+            throw new IllegalTransactionStateException(method + " has fenced = true, but its DataSource is ambiguous, because "
+                    + open.size() + " of them have a transaction on this thread: set dataSource to the bean that has the data");
+        }
+        return open.iterator().next();
+    }
+
+    /** A connection in autocommit mode is bound to the thread too, if the caller has used it during the transaction. */
+    private static Set<DataSource> withTransaction() throws SQLException {
+        Set<DataSource> found = new HashSet<>();
         for (Map.Entry<Object, Object> resource : TransactionSynchronizationManager.getResourceMap().entrySet()) {
             if (resource.getKey() instanceof DataSource database
                     && resource.getValue() instanceof ConnectionHolder holder
                     && holder.getConnectionHandle() != null
                     && !holder.getConnection().getAutoCommit()) {
-                found.add(database);
+                found.add(unwrap(database));
             }
         }
-        if (found.size() != 1) {
-            throw new IllegalTransactionStateException(method + " has fenced = true, but its DataSource is ambiguous, because "
-                    + found.size() + " of them have a transaction on this thread: set dataSource to the bean that has the data");
-        }
-        return found.get(0);
+        return found;
+    }
+
+    /** Spring's transaction managers do the same. */
+    private static DataSource unwrap(DataSource database) {
+        return database instanceof TransactionAwareDataSourceProxy proxy ? Objects.requireNonNull(proxy.getTargetDataSource()) : database;
     }
 }

@@ -1,28 +1,34 @@
 package quorlock.spring.boot;
 
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityNotFoundException;
 import jakarta.persistence.PersistenceException;
+import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Collection;
 import java.util.List;
-import java.util.Map;
-import java.util.stream.IntStream;
+import java.util.stream.Collectors;
+import org.hibernate.CacheMode;
+import org.hibernate.FlushMode;
 import org.hibernate.Session;
+import org.hibernate.UnresolvableObjectException;
 import org.hibernate.collection.spi.PersistentCollection;
-import org.hibernate.engine.spi.CollectionEntry;
-import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
-import org.hibernate.engine.spi.Status;
-import org.hibernate.persister.collection.CollectionPersister;
-import org.hibernate.type.CompositeType;
-import org.hibernate.type.Type;
+import org.hibernate.persister.entity.EntityPersister;
 import org.jspecify.annotations.Nullable;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.orm.jpa.vendor.HibernateJpaDialect;
 import org.springframework.transaction.IllegalTransactionStateException;
+import quorlock.ConflictException;
 
-/** The persistence context of a Hibernate 6 or 7 session. */
+/**
+ * The persistence context of a Hibernate 6 or 7 session.
+ *
+ * <p>A refresh replaces an entity's collections and embedded objects, and Hibernate ignores later changes to the old ones. So this
+ * refreshes only the entities that differ from the database, and fails the commit if the program has changed what was replaced.
+ */
 final class HibernateEntities implements Entities {
+    private static final int IDS_PER_QUERY = 500;
+
     private final SessionImplementor session;
 
     private HibernateEntities(SessionImplementor session) {
@@ -30,20 +36,21 @@ final class HibernateEntities implements Entities {
     }
 
     /** Returns null for another JPA provider. */
-    static @Nullable HibernateEntities of(EntityManager manager) {
+    static @Nullable Entities of(EntityManager manager) {
         return manager.getDelegate() instanceof Session ? new HibernateEntities(manager.unwrap(SessionImplementor.class)) : null;
     }
 
     /** Spring's proxy for open-in-view answers false to {@code isJoinedToTransaction}, so this asks Hibernate. */
-    boolean isInTransaction() {
+    @Override
+    public boolean isInTransaction() {
         return session.isTransactionInProgress();
     }
 
     /** Leaves out new entities, which nobody else can have changed. */
-    private List<Map.Entry<Object, EntityEntry>> loaded() {
+    private List<LoadedEntity> loaded() {
         return Arrays.stream(session.getPersistenceContextInternal().reentrantSafeEntityEntries())
-                .filter(it -> it.getValue().isExistsInDatabase() && it.getValue().getPersister().isMutable())
-                .map(it -> Map.entry(it.getKey(), it.getValue()))
+                .filter(it -> it.getValue().isExistsInDatabase())
+                .map(it -> new LoadedEntity(session, it.getKey(), it.getValue()))
                 .toList();
     }
 
@@ -54,61 +61,101 @@ final class HibernateEntities implements Entities {
 
     @Override
     public void refuseChanges(LockedMethod method) {
-        for (Map.Entry<Object, EntityEntry> each : loaded()) {
-            if (isChanged(each.getKey(), each.getValue())) {
+        for (LoadedEntity entity : loaded()) {
+            entity.change().ifPresent(change -> {
                 throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
-                        + each.getValue().getEntityName() + " was loaded and changed before the claim: change it inside the method;"
-                        + " if this lock does not protect it, flush first");
-            }
+                        + entity.entry().getEntityName() + " was loaded and changed before the claim (" + change + "): change it inside"
+                        + " the method; if this lock does not protect it, flush first");
+            });
         }
-    }
-
-    private boolean isChanged(Object entity, EntityEntry entry) {
-        if (entry.getStatus() == Status.DELETED) {
-            return true;
-        }
-        Object[] before = entry.getLoadedState();
-        if (before == null) {
-            return false; // It is read-only.
-        }
-        Object[] now = entry.getPersister().getValues(entity);
-        if (entry.getPersister().findDirty(now, before, entity, session) != null) {
-            return true;
-        }
-        return IntStream.range(0, now.length).anyMatch(i -> hasChangedCollection(entry.getPersister().getPropertyTypes()[i], now[i]));
-    }
-
-    /** Hibernate does not count a collection's changes as its owner's, and a refresh would drop them. */
-    private boolean hasChangedCollection(Type type, @Nullable Object value) {
-        if (value instanceof PersistentCollection<?> collection) {
-            CollectionEntry entry = session.getPersistenceContextInternal().getCollectionEntry(collection);
-            CollectionPersister persister = entry == null ? null : entry.getLoadedPersister();
-            // The flag misses a change inside an embedded element.
-            return collection.isDirty() || (persister != null && collection.wasInitialized() && !collection.equalsSnapshot(persister));
-        }
-        if (value != null && type instanceof CompositeType embedded) {
-            Object[] parts = embedded.getPropertyValues(value);
-            return IntStream.range(0, parts.length).anyMatch(i -> hasChangedCollection(embedded.getSubtypes()[i], parts[i]));
-        }
-        // The program has replaced Hibernate's collection with its own.
-        return type.isCollectionType() && (value instanceof Collection || value instanceof Map);
     }
 
     @Override
-    public void refresh(LockedMethod method, @Nullable Object[] arguments) {
+    public void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction) {
         if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
             method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
                     + " update: pass its ID, and load it inside the method");
         }
-        translated(() -> {
-            // These go first, because a refresh that cascades to a deleted row fails.
-            for (Map.Entry<Object, EntityEntry> each : loaded()) {
-                if (each.getValue().getPersister().getDatabaseSnapshot(each.getValue().getId(), session) == null) {
-                    session.evict(each.getKey());
+        List<LoadedEntity> loaded = loaded();
+        if (!loaded.isEmpty()) {
+            translated(() -> refresh(method, loaded, transaction));
+        }
+    }
+
+    private void refresh(LockedMethod method, List<LoadedEntity> loaded, LockedTransaction transaction) {
+        Differences differences = compare(loaded);
+        if (differences.deleted.isEmpty() && differences.outdated.isEmpty()) {
+            return;
+        }
+        List<Runnable> guards =
+                loaded.stream().flatMap(entity -> entity.parts().map(part -> guard(method, entity, part, transaction))).toList();
+        differences.deleted.forEach(entity -> session.evict(entity.instance()));
+        // Both calls cascade: the eviction perhaps to an entity that still exists, and the refresh to a deleted one.
+        if (!differences.existing.stream().allMatch(entity -> session.contains(entity.instance()))) {
+            throw conflict(method, "an entity that was loaded before the claim has been deleted");
+        }
+        try {
+            differences.outdated.forEach(entity -> session.refresh(entity.instance()));
+        } catch (EntityNotFoundException | UnresolvableObjectException deleted) {
+            throw conflict(method, "an entity that was loaded before the claim has been deleted");
+        }
+        guards.forEach(Runnable::run);
+    }
+
+    private record Differences(List<LoadedEntity> deleted, List<LoadedEntity> existing, List<LoadedEntity> outdated) {}
+
+    /** Loads the entities again in a second session on the same connection. */
+    private Differences compare(List<LoadedEntity> loaded) {
+        Differences found = new Differences(new ArrayList<>(), new ArrayList<>(), new ArrayList<>());
+        try (Session current = ((Session) session).sessionWithOptions().connection().openSession()) {
+            current.setCacheMode(CacheMode.IGNORE);
+            current.setHibernateFlushMode(FlushMode.MANUAL);
+            current.setDefaultReadOnly(true);
+            loaded.stream().collect(Collectors.groupingBy(LoadedEntity::persister)).forEach((type, entities) -> prefetch(current, type, entities));
+            for (LoadedEntity entity : loaded) {
+                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId());
+                (row == null ? found.deleted : found.existing).add(entity);
+                if (row != null && entity.differsFrom(row)) {
+                    found.outdated.add(entity);
                 }
             }
-            loaded().stream().map(Map.Entry::getKey).filter(session::contains).forEach(session::refresh);
-        });
+        }
+        return found;
+    }
+
+    private static void prefetch(EntityManager current, EntityPersister type, List<LoadedEntity> entities) {
+        if (entities.size() == 1 || type.getIdentifierType().isComponentType()) {
+            return;
+        }
+        List<Object> ids = entities.stream().map(entity -> entity.entry().getId()).toList();
+        for (int start = 0; start < ids.size(); start += IDS_PER_QUERY) {
+            current.createQuery("select e from " + type.getEntityName() + " e where id(e) in :ids", Object.class)
+                    .setParameter("ids", ids.subList(start, Math.min(start + IDS_PER_QUERY, ids.size())))
+                    .getResultList();
+        }
+    }
+
+    /** Returns what to run after the refresh. If that has replaced {@code part}, the program must not change the old object. */
+    private Runnable guard(LockedMethod method, LoadedEntity entity, LoadedEntity.Part part, LockedTransaction transaction) {
+        Object old = part.value();
+        if (old == null || !(old instanceof PersistentCollection || part.type().isComponentType())) {
+            return () -> {};
+        }
+        return () -> {
+            if (entity.parts().noneMatch(now -> now.value() == old)) {
+                Object copy = part.type().deepCopy(old, session.getFactory());
+                transaction.checkBeforeCommit(() -> {
+                    if (old instanceof PersistentCollection<?> collection ? collection.isDirty() : !entity.isSame(part.type(), copy, old)) {
+                        throw conflict(method, "the claim has refreshed an outdated " + entity.entry().getEntityName()
+                                + ", and one of its former collections or embedded objects was changed afterwards");
+                    }
+                });
+            }
+        };
+    }
+
+    private static ConflictException conflict(LockedMethod method, String reason) {
+        return new ConflictException("cannot complete the transaction of " + method + ": " + reason + "; retry the whole transaction");
     }
 
     private boolean isDetached(@Nullable Object argument) {

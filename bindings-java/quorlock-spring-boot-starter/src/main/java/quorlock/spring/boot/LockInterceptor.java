@@ -9,7 +9,6 @@ import org.aopalliance.intercept.MethodInvocation;
 import org.jspecify.annotations.Nullable;
 import quorlock.Client;
 import quorlock.Lock;
-import quorlock.LockLostException;
 
 /** Holds the lock while a method and its transaction run. It precedes Spring's transaction interceptor. */
 final class LockInterceptor implements MethodInterceptor {
@@ -22,29 +21,13 @@ final class LockInterceptor implements MethodInterceptor {
     }
 
     @Override
+    @SuppressWarnings("try") // The inner interceptor finds the call on the thread.
     public @Nullable Object invoke(MethodInvocation invocation) throws Throwable {
         LockedMethod method = methods.apply(invocation.getMethod());
         List<String> names = method.names(invocation.getArguments());
         Lock lock = method.lock(client.get(), names);
-        Run run = new Run();
-        try {
-            lock.run(lease -> {
-                try (LockedCall call = LockedCall.enter(method, names, lock, lease)) {
-                    run.result = invocation.proceed();
-                    run.isSafe = call.fenced != null;
-                }
-            });
-        } catch (LockLostException lost) {
-            // The claim has ordered the transaction before the next holder's. An error would make the caller repeat it.
-            if (!run.isSafe) {
-                throw lost;
-            }
+        try (LockedCall call = LockedCall.enter(method, names, lock, lock.acquire())) {
+            return invocation.proceed();
         }
-        return run.result;
-    }
-
-    private static final class Run {
-        @Nullable Object result;
-        boolean isSafe;
     }
 }

@@ -4,8 +4,9 @@ import java.util.List;
 import org.jspecify.annotations.Nullable;
 import quorlock.Lease;
 import quorlock.Lock;
+import quorlock.LockLostException;
 
-/** A call of a {@link WithLock} method that has its lock. */
+/** A call of a {@link WithLock} method that has its lock. Closing it releases the lock, unless a transaction has taken that over. */
 final class LockedCall implements AutoCloseable {
     private static final ThreadLocal<@Nullable LockedCall> INNERMOST = new ThreadLocal<>();
 
@@ -19,8 +20,10 @@ final class LockedCall implements AutoCloseable {
 
     private final @Nullable LockedCall outer = INNERMOST.get();
 
-    /** The transaction that the call has claimed in. */
-    @Nullable LockedTransaction fenced;
+    /** Whether the method has returned in a fenced transaction. */
+    boolean hasReturnedFenced;
+
+    boolean isKeptByTransaction;
 
     private LockedCall(LockedMethod method, List<String> names, Lock lock, Lease lease) {
         this.method = method;
@@ -59,6 +62,20 @@ final class LockedCall implements AutoCloseable {
             INNERMOST.remove();
         } else {
             INNERMOST.set(outer);
+        }
+        try {
+            if (!isKeptByTransaction) {
+                lease.close();
+            }
+        } catch (LockLostException lost) {
+            reportUnlessFenced(lost);
+        }
+    }
+
+    /** The claim has ordered the transaction before the next holder's. An error would make the caller repeat it. */
+    void reportUnlessFenced(LockLostException lost) {
+        if (!hasReturnedFenced) {
+            throw lost;
         }
     }
 }

@@ -9,7 +9,6 @@ import java.util.function.UnaryOperator;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
-import org.springframework.boot.convert.DurationStyle;
 import org.springframework.expression.ExpressionException;
 import org.springframework.util.Assert;
 import org.springframework.util.ClassUtils;
@@ -36,24 +35,12 @@ final class LockedMethod {
         try {
             Protectable.check(method, beanClass);
             name = new NameExpression(placeholders.apply(annotation.name()), method);
-            waitTime = duration("waitTime", placeholders.apply(annotation.waitTime()));
-            ttl = duration("ttl", placeholders.apply(annotation.ttl()));
-            maxHold = duration("maxHold", placeholders.apply(annotation.maxHold()));
+            waitTime = Durations.parse("waitTime", placeholders.apply(annotation.waitTime()));
+            ttl = Durations.parse("ttl", placeholders.apply(annotation.ttl()));
+            maxHold = Durations.parse("maxHold", placeholders.apply(annotation.maxHold()));
             checkFence(annotation);
         } catch (IllegalArgumentException error) {
             throw new IllegalStateException("cannot protect " + description + ": " + error.getMessage());
-        }
-    }
-
-    /** A number without a unit is refused, because Spring Boot would take it as milliseconds. */
-    private static @Nullable Duration duration(String attribute, String value) {
-        String text = value.replaceAll("\\s", "");
-        try {
-            Duration parsed = text.isEmpty() ? null : DurationStyle.detectAndParse(text);
-            Assert.isTrue(parsed == null || parsed.isZero() || !(parsed.isNegative() || text.matches(".*\\d")), "not a duration");
-            return parsed;
-        } catch (IllegalArgumentException error) {
-            throw new IllegalArgumentException(attribute + " = \"" + value + "\": must be a duration with a unit, such as 500ms or 5s", error);
         }
     }
 

@@ -14,7 +14,6 @@ import org.springframework.core.Ordered;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
-import quorlock.Lease;
 import quorlock.QuorlockException;
 import quorlock.Sql;
 import quorlock.TransactionOutcome;
@@ -25,7 +24,8 @@ final class LockedTransaction implements TransactionSynchronization {
     private static final ThreadLocal<@Nullable List<LockedTransaction>> OPEN = new ThreadLocal<>();
 
     private final List<LockedTransaction> open;
-    private final Map<List<String>, Lease> leases = new LinkedHashMap<>();
+    private final Map<List<String>, LockedCall> calls = new LinkedHashMap<>();
+    private final List<Runnable> checks = new ArrayList<>();
     private final Set<Claim> claims = new HashSet<>();
     private final Set<String> fencedNames = new HashSet<>();
     private boolean isSuspended;
@@ -52,11 +52,14 @@ final class LockedTransaction implements TransactionSynchronization {
         });
     }
 
-    /** Enters the call's lock once more, which needs no server. The last lease to end releases it. */
-    void keepLock(LockedCall call) {
-        if (!leases.containsKey(call.names)) {
-            leases.put(call.names, call.lock.acquireUninterruptibly());
-        }
+    /** A call that has joined the transaction ends before it, so the transaction takes over its lease. */
+    void add(LockedCall call, boolean hasJoined) {
+        call.isKeptByTransaction = calls.putIfAbsent(call.names, call) == null && hasJoined;
+    }
+
+    /** Adds a check that throws if the transaction must not commit. */
+    void checkBeforeCommit(Runnable check) {
+        checks.add(check);
     }
 
     /** Returns whether this transaction has claimed all of the call's locks before. Throws if a claim would wait for this thread. */
@@ -93,11 +96,8 @@ final class LockedTransaction implements TransactionSynchronization {
     /** Without a claim, only the lease protects the commit. */
     @Override
     public void beforeCommit(boolean readOnly) {
-        leases.forEach((names, lease) -> {
-            if (!fencedNames.containsAll(names)) {
-                lease.ensureHeld();
-            }
-        });
+        calls.values().stream().filter(call -> !fencedNames.containsAll(call.names)).forEach(call -> call.lease.ensureHeld());
+        checks.forEach(Runnable::run);
         isCommitting = true;
     }
 
@@ -113,15 +113,17 @@ final class LockedTransaction implements TransactionSynchronization {
             OPEN.remove();
         }
         // Spring also reports a rollback after a commit whose reply was lost.
-        TransactionOutcome failure = status == STATUS_ROLLED_BACK && !isCommitting ? TransactionOutcome.ROLLED_BACK : TransactionOutcome.UNKNOWN;
-        leases.forEach((names, lease) -> {
-            try (lease) {
-                if (fencedNames.containsAll(names)) {
-                    Sql.recordOutcome(lease, status == STATUS_COMMITTED ? TransactionOutcome.COMMITTED : failure);
+        boolean hasRolledBack = status == STATUS_ROLLED_BACK && !isCommitting;
+        TransactionOutcome failure = hasRolledBack ? TransactionOutcome.ROLLED_BACK : TransactionOutcome.UNKNOWN;
+        for (LockedCall call : calls.values()) {
+            Sql.recordOutcome(call.lease, status == STATUS_COMMITTED ? TransactionOutcome.COMMITTED : failure);
+            try {
+                if (call.isKeptByTransaction) {
+                    call.lease.close();
                 }
             } catch (QuorlockException lost) {
                 // The client has logged the loss, and Spring passes no exception from here to the caller.
             }
-        });
+        }
     }
 }

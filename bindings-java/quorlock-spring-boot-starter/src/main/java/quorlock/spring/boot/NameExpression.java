@@ -5,6 +5,7 @@ import java.util.Collection;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
@@ -24,6 +25,7 @@ import org.springframework.expression.spel.ast.OpPlus;
 import org.springframework.expression.spel.ast.Projection;
 import org.springframework.expression.spel.ast.PropertyOrFieldReference;
 import org.springframework.expression.spel.ast.Selection;
+import org.springframework.expression.spel.ast.Ternary;
 import org.springframework.expression.spel.ast.TypeReference;
 import org.springframework.expression.spel.ast.VariableReference;
 import org.springframework.expression.spel.standard.SpelExpression;
@@ -36,6 +38,10 @@ import org.springframework.util.Assert;
 final class NameExpression {
     private static final SpelExpressionParser PARSER = new SpelExpressionParser();
     private static final TypeConverter CONVERTER = new NameConverter();
+
+    /** What {@code Object.toString} returns, also inside the string of a record, an array or a proxy. */
+    private static final Pattern IDENTITY = Pattern.compile("(\\[[A-Z]|;|[.$][A-Z0-9][\\w$]*)@[0-9a-f]{1,8}(?![\\w.])");
+
     private static final String EXAMPLE = "put text in single quotes, as in \"'stock/' + #id\"";
 
     private final SpelExpression expression;
@@ -85,9 +91,7 @@ final class NameExpression {
     List<String> evaluate(@Nullable Object[] arguments) {
         EvaluationContext context = SimpleEvaluationContext.forReadOnlyDataBinding().withInstanceMethods().withTypeConverter(CONVERTER).build();
         variables.forEach((name, index) -> context.setVariable(name, arguments[index]));
-        if (expression.getAST() instanceof OpPlus) {
-            refuseNull(expression.getAST(), new ExpressionState(context));
-        }
+        refuseNull(expression.getAST(), new ExpressionState(context));
         Object value = expression.getValue(context);
         Stream<?> names = value instanceof Collection<?> many ? many.stream() : Stream.of(value);
         return names.map(NameExpression::toName).distinct().toList();
@@ -97,6 +101,8 @@ final class NameExpression {
     private static void refuseNull(SpelNode node, ExpressionState state) {
         if (node instanceof OpPlus) {
             IntStream.range(0, node.getChildCount()).forEach(i -> refuseNull(node.getChild(i), state));
+        } else if (node instanceof Ternary) {
+            refuseNull(node.getChild(Boolean.TRUE.equals(node.getChild(0).getValue(state)) ? 1 : 2), state);
         } else {
             Assert.notNull(node.getValue(state), () -> node.toStringAST() + " is null");
         }
@@ -107,9 +113,12 @@ final class NameExpression {
         if (value == null) {
             throw new IllegalArgumentException("a part of the name is null");
         }
+        Assert.isTrue(!(value instanceof Collection || value instanceof Map),
+                "a part of the name is a collection; for one lock per element, write #ids.!['stock/' + #this]");
         String text = value instanceof Enum<?> constant ? constant.name() : value.toString();
-        Assert.isTrue(!text.equals(value.getClass().getName() + "@" + Integer.toHexString(value.hashCode())),
-                () -> "a part of the name is a " + value.getClass().getName() + ", which has no toString; use its ID");
+        boolean isIdentity = text.startsWith(value.getClass().getName() + "@") || IDENTITY.matcher(text).find();
+        Assert.isTrue(value instanceof CharSequence || !isIdentity,
+                () -> "a part of the name is a " + value.getClass().getName() + ", which is or has an object without toString; use its ID");
         return text;
     }
 

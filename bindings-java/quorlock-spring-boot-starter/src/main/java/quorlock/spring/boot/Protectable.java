@@ -5,6 +5,8 @@ import java.lang.reflect.Modifier;
 import java.util.Arrays;
 import java.util.Set;
 import org.jspecify.annotations.Nullable;
+import org.springframework.beans.factory.DisposableBean;
+import org.springframework.beans.factory.InitializingBean;
 import org.springframework.core.KotlinDetector;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.annotation.AnnotatedElementUtils;
@@ -36,8 +38,8 @@ final class Protectable {
         Assert.isTrue(Modifier.isPublic(modifiers) || Modifier.isProtected(modifiers)
                         || method.getDeclaringClass().getPackageName().equals(beanClass.getPackageName()),
                 "it is private to another package, so Spring cannot intercept its calls; make it public");
-        Assert.isTrue(!has(method, "jakarta.annotation.PostConstruct") && !has(method, "jakarta.annotation.PreDestroy"),
-                "Spring calls @PostConstruct and @PreDestroy methods without their proxy; use an ApplicationRunner, or Client.lock");
+        Assert.isTrue(!isLifecycleCallback(method, beanClass), "Spring calls it without the proxy, as it does all @PostConstruct and"
+                + " @PreDestroy methods; use an ApplicationRunner, or Client.lock");
         Assert.isTrue(!AnnotatedElementUtils.hasAnnotation(method, Async.class) && !AnnotatedElementUtils.hasAnnotation(beanClass, Async.class),
                 "it is @Async, so its caller would get neither the lock nor its errors; let the @Async method call another bean's method");
         Assert.isTrue(!KotlinDetector.isSuspendingFunction(method), "it is a suspending function, which can change its thread; use Lock.callAsync");
@@ -46,8 +48,12 @@ final class Protectable {
                 "it is reactive or asynchronous, so its " + result.getSimpleName() + " would do the work after the release; use Lock.callAsync");
     }
 
-    private static boolean has(Method method, String annotation) {
-        return AnnotatedElementUtils.isAnnotated(method, annotation);
+    private static boolean isLifecycleCallback(Method method, Class<?> beanClass) {
+        String name = method.getParameterCount() == 0 ? method.getName() : "";
+        return AnnotatedElementUtils.isAnnotated(method, "jakarta.annotation.PostConstruct")
+                || AnnotatedElementUtils.isAnnotated(method, "jakarta.annotation.PreDestroy")
+                || (name.equals("afterPropertiesSet") && InitializingBean.class.isAssignableFrom(beanClass))
+                || (name.equals("destroy") && DisposableBean.class.isAssignableFrom(beanClass));
     }
 
     private static boolean isDeferred(@Nullable Class<?> type) {

@@ -20,6 +20,7 @@ import org.springframework.boot.autoconfigure.condition.ConditionalOnProperty;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnSingleCandidate;
 import org.springframework.boot.autoconfigure.condition.SearchStrategy;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.health.contributor.Health;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.ApplicationContext;
@@ -41,7 +42,9 @@ public class QuorlockAutoConfiguration {
     private static final String HEALTH_ENABLED = "${management.health.quorlock.enabled:${management.health.defaults.enabled:true}}";
     private static final String DISTRIBUTED_LOCK = "org.springframework.integration.support.locks.DistributedLock";
 
-    QuorlockAutoConfiguration() {}
+    QuorlockAutoConfiguration(Environment environment) {
+        Durations.checkProperties(Binder.get(environment), "quorlock", QuorlockProperties.class);
+    }
 
     @Bean
     @ConditionalOnMissingBean

@@ -1,6 +1,7 @@
 package quorlock.spring.boot;
 
 import java.time.Duration;
+import java.util.List;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
@@ -9,7 +10,7 @@ import quorlock.InvalidArgumentException;
 /**
  * The {@code quorlock.*} properties. Most are the options of {@link quorlock.ClientBuilder}.
  *
- * @param url Server's URL, or the comma-separated URLs of a Redis quorum. Defaults to the explicit spring.data.redis settings.
+ * @param url Server's URL, or the URLs of a Redis quorum. Defaults to the explicit spring.data.redis settings.
  * @param ttl How long the backend keeps a lock that is not renewed. Defaults to 30s.
  * @param waitTime Timeout for acquiring a lock. Defaults to no timeout.
  * @param label Description of the holder, which inspection shows.
@@ -35,7 +36,7 @@ import quorlock.InvalidArgumentException;
  */
 @ConfigurationProperties("quorlock")
 public record QuorlockProperties(
-        @Nullable String url,
+        @Nullable List<String> url,
         @Nullable Duration ttl,
         @Nullable Duration waitTime,
         @Nullable String label,

@@ -51,6 +51,6 @@ public @interface WithLock {
      */
     boolean fenced() default false;
 
-    /** The name of the {@code DataSource} bean to fence. It is needed only if the transaction does not have exactly one connection. */
+    /** The name of the {@code DataSource} bean to fence. It is needed only if several have a transaction on the thread. */
     String dataSource() default "";
 }

@@ -128,6 +128,9 @@ final class WithLockPostProcessor implements SmartInstantiationAwareBeanPostProc
         if (!AnnotationUtils.isCandidateClass(type, WithLock.class)) {
             return Map.of();
         }
+        if (AnnotatedElementUtils.hasAnnotation(type, WithLock.class)) {
+            throw new IllegalStateException("cannot protect " + type.getName() + ": @WithLock belongs on methods, also in a composed annotation");
+        }
         UnaryOperator<String> placeholders = beans.getBean(Environment.class)::resolveRequiredPlaceholders;
         MethodIntrospector.MetadataLookup<LockedMethod> lookup = method -> {
             WithLock annotation = AnnotatedElementUtils.findMergedAnnotation(method, WithLock.class);

@@ -1,0 +1,134 @@
+package quorlock.spring.boot;
+
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.hibernate.Hibernate;
+import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
+import org.hibernate.collection.spi.PersistentCollection;
+import org.hibernate.engine.spi.CollectionEntry;
+import org.hibernate.engine.spi.EntityEntry;
+import org.hibernate.engine.spi.SessionImplementor;
+import org.hibernate.engine.spi.Status;
+import org.hibernate.metamodel.mapping.JdbcMapping;
+import org.hibernate.persister.collection.CollectionPersister;
+import org.hibernate.persister.entity.EntityPersister;
+import org.hibernate.type.CollectionType;
+import org.hibernate.type.CompositeType;
+import org.hibernate.type.Type;
+import org.jspecify.annotations.Nullable;
+
+/** An entity in a Hibernate session. It compares the entity with what was loaded, and with the database. */
+record LoadedEntity(SessionImplementor session, Object instance, EntityEntry entry) {
+    /** A collection, or a property of the entity or of one of its embedded objects. */
+    record Part(Type type, @Nullable Object value) {}
+
+    EntityPersister persister() {
+        return entry.getPersister();
+    }
+
+    /** Returns a description of the first unflushed change. */
+    Optional<String> change() {
+        if (entry.getStatus() == Status.DELETED) {
+            return Optional.of("its removal");
+        }
+        Object[] before = entry.getLoadedState();
+        if (before == null) {
+            return Optional.empty(); // It is read-only.
+        }
+        Object[] now = persister().getValues(instance);
+        Type[] types = persister().getPropertyTypes();
+        int[] dirty = Objects.requireNonNullElse(persister().findDirty(now, before, instance, session), new int[0]);
+        // Hibernate takes a converted value without `equals` as always dirty, and a collection's changes as not its owner's.
+        IntStream changed = IntStream.concat(
+                IntStream.of(dirty).filter(i -> !isSame(types[i], before[i], now[i])),
+                IntStream.range(0, now.length).filter(i -> parts(types[i], now[i]).anyMatch(this::isChangedCollection)));
+        return changed.mapToObj(i -> persister().getPropertyNames()[i]).findFirst();
+    }
+
+    private boolean isChangedCollection(Part part) {
+        if (part.value instanceof PersistentCollection<?> collection) {
+            CollectionEntry loaded = session.getPersistenceContextInternal().getCollectionEntry(collection);
+            CollectionPersister persister = loaded == null ? null : loaded.getLoadedPersister();
+            // The flag misses a change inside an embedded element.
+            return collection.isDirty() || (persister != null && collection.wasInitialized() && !collection.equalsSnapshot(persister));
+        }
+        // The program has replaced Hibernate's collection with its own.
+        return part.type.isCollectionType() && part.value != null;
+    }
+
+    /** Returns the values of all properties, including those of embedded objects. */
+    Stream<Part> parts() {
+        Object[] values = persister().getValues(instance);
+        return IntStream.range(0, values.length).boxed().flatMap(i -> parts(persister().getPropertyTypes()[i], values[i]));
+    }
+
+    private static Stream<Part> parts(Type type, @Nullable Object value) {
+        if (value == LazyPropertyInitializer.UNFETCHED_PROPERTY) {
+            return Stream.empty();
+        }
+        Stream<Part> itself = Stream.of(new Part(type, value));
+        if (value == null || !(type instanceof CompositeType embedded)) {
+            return itself;
+        }
+        Object[] values = embedded.getPropertyValues(value);
+        return Stream.concat(itself, IntStream.range(0, values.length).boxed().flatMap(i -> parts(embedded.getSubtypes()[i], values[i])));
+    }
+
+    /** {@code current} is the same entity in another session. In doubt, this returns true. */
+    boolean differsFrom(Object current) {
+        Object[] ours = persister().getValues(instance);
+        Object[] theirs = persister().getValues(Hibernate.unproxy(current));
+        return IntStream.range(0, ours.length).anyMatch(i -> !isSame(persister().getPropertyTypes()[i], ours[i], theirs[i]));
+    }
+
+    /** What we have not loaded counts as the same. */
+    boolean isSame(Type type, @Nullable Object ours, @Nullable Object theirs) {
+        if (ours == LazyPropertyInitializer.UNFETCHED_PROPERTY || (type.isCollectionType() && !Hibernate.isInitialized(ours))) {
+            return true;
+        }
+        if (ours == null || theirs == null || theirs == LazyPropertyInitializer.UNFETCHED_PROPERTY) {
+            return ours == null && theirs == null;
+        }
+        if (type instanceof CompositeType embedded && ours.getClass() == theirs.getClass()) {
+            Object[] left = embedded.getPropertyValues(ours);
+            Object[] right = embedded.getPropertyValues(theirs);
+            return IntStream.range(0, left.length).allMatch(i -> isSame(embedded.getSubtypes()[i], left[i], right[i]));
+        }
+        if (type instanceof CollectionType collection) {
+            Type element = collection.getElementType(session.getFactory());
+            return elements(element, ours).equals(elements(element, theirs));
+        }
+        return type.isEqual(ours, theirs, session.getFactory()) || (type instanceof JdbcMapping column
+                && Objects.deepEquals(column.convertToRelationalValue(ours), column.convertToRelationalValue(theirs)));
+    }
+
+    /** Returns a copy of a collection that another session's copy can equal. */
+    private Object elements(Type type, Object collection) {
+        if (collection instanceof Map<?, ?> map) {
+            return map.entrySet().stream().map(it -> Arrays.asList(it.getKey(), comparable(type, it.getValue()))).collect(Collectors.toSet());
+        }
+        if (collection instanceof Collection<?> items) {
+            List<?> copy = items.stream().map(item -> comparable(type, item)).toList();
+            return collection instanceof Set ? new HashSet<>(copy) : copy;
+        }
+        return collection;
+    }
+
+    private @Nullable Object comparable(Type type, @Nullable Object element) {
+        if (element != null && type instanceof CompositeType embedded) {
+            Object[] values = embedded.getPropertyValues(element);
+            return IntStream.range(0, values.length).mapToObj(i -> comparable(embedded.getSubtypes()[i], values[i])).toList();
+        }
+        boolean isEntity = element != null && type.isEntityType();
+        return isEntity ? session.getEntityManagerFactory().getPersistenceUnitUtil().getIdentifier(element) : element;
+    }
+}
