@@ -24,6 +24,34 @@ public class Item {
     @Convert(converter = AsText.class)
     public StringBuilder note;
 
+    @Convert(converter = PriceAsText.class)
+    public Price price;
+
+    /** Its {@code equals} sees only the currency. */
+    public record Price(String text) {
+        @Override
+        public boolean equals(Object other) {
+            return other instanceof Price price && text.regionMatches(0, price.text, 0, 3);
+        }
+
+        @Override
+        public int hashCode() {
+            return text.substring(0, 3).hashCode();
+        }
+    }
+
+    public static class PriceAsText implements AttributeConverter<Price, String> {
+        @Override
+        public String convertToDatabaseColumn(Price price) {
+            return price == null ? null : price.text;
+        }
+
+        @Override
+        public Price convertToEntityAttribute(String text) {
+            return text == null ? null : new Price(text);
+        }
+    }
+
     @Embeddable
     public static class Size {
         public Integer width;

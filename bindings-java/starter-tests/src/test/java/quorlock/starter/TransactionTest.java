@@ -2,10 +2,12 @@ package quorlock.starter;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.persistence.EntityManager;
+import jakarta.persistence.EntityManagerFactory;
 import java.net.http.HttpResponse;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -26,13 +28,16 @@ import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Configuration;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.Ordered;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
@@ -269,6 +274,22 @@ abstract class TransactionTest {
     }
 
     @Test
+    void aChangeToAFormerCollectionAlsoFailsALaterTransactionOfTheRequest() {
+        EntityManagerFactory factory = first.bean(EntityManagerFactory.class);
+        try (EntityManager request = factory.createEntityManager()) {
+            TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(request));
+            List<String> tags = item(1).tags;
+            assertEquals(0, tags.size());
+            buyOnSecond().join();
+            work.fenced(() -> {});
+            RuntimeException error = assertThrows(RuntimeException.class, () -> caller.executeWithoutResult(status -> tags.add("a")));
+            assertInstanceOf(ConflictException.class, NestedExceptionUtils.getMostSpecificCause(error));
+        } finally {
+            TransactionSynchronizationManager.unbindResource(factory);
+        }
+    }
+
+    @Test
     void aDeletionThatWouldDetachALiveEntityIsAConflict() {
         jdbc.update("INSERT INTO bin (id, item_id) VALUES (1, 1)");
         assertThrows(ConflictException.class, () -> readCommitted().executeWithoutResult(status -> {
@@ -276,6 +297,39 @@ abstract class TransactionTest {
             second.bean(JdbcTemplate.class).update("DELETE FROM bin");
             work.fenced(() -> item.quantity--);
         }));
+    }
+
+    @Test
+    void aChangeToADeletedEntityIsAConflict() {
+        assertThrows(ConflictException.class, () -> readCommitted().executeWithoutResult(status -> {
+            Item item = item(2);
+            second.bean(JdbcTemplate.class).update("DELETE FROM item WHERE id = 2");
+            work.fenced(() -> item.quantity--);
+        }));
+    }
+
+    @Test
+    void aConvertedValueIsComparedAsItIsStored() {
+        jdbc.update("UPDATE item SET price = 'EUR 10'");
+        readCommitted().executeWithoutResult(status -> {
+            Item item = item(1);
+            second.bean(JdbcTemplate.class).update("UPDATE item SET price = 'EUR 3'");
+            work.fenced(() -> item.quantity--);
+        });
+        assertEquals("EUR 3", jdbc.queryForObject("SELECT price FROM item WHERE id = 1", String.class));
+    }
+
+    @Test
+    void aClaimThatASavepointHasUndoneProtectsNoCommit() {
+        DataSource dataSource = new DriverManagerDataSource(jdbcUrl);
+        PlatformTransactionManager manager = new DataSourceTransactionManager(dataSource);
+        ApplicationContextRunner runner = Contexts.PLAIN.withPropertyValues("quorlock.url=" + redis.ask("url 0"));
+        runner.withBean("dataSource", DataSource.class, () -> dataSource).withBean(Work.class).run(context ->
+                assertThrows(LockLostException.class, () -> new TransactionTemplate(manager).executeWithoutResult(status -> {
+                    Object savepoint = status.createSavepoint();
+                    context.getBean(Work.class).fenced(this::loseLease);
+                    status.rollbackToSavepoint(savepoint);
+                })));
     }
 
     @Test

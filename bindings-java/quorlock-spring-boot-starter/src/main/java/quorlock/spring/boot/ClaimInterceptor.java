@@ -33,7 +33,7 @@ final class ClaimInterceptor implements MethodInterceptor {
         try {
             call.lock.run(nested -> {
                 if (call.method.isFenced()) {
-                    result.set(runFenced(invocation, call, transaction, joins));
+                    result.set(runFenced(invocation, call, transaction));
                 } else {
                     warnOfEarlierReads(call, joins);
                     result.set(invocation.proceed());
@@ -42,11 +42,14 @@ final class ClaimInterceptor implements MethodInterceptor {
         } catch (LockLostException lost) {
             call.reportUnlessFenced(lost);
         }
+        if (joins && call.method.isFenced()) {
+            // The next claim in this transaction would refuse unflushed changes, although this one covers them.
+            Entities.inTransaction().forEach(Entities::flush);
+        }
         return result.get();
     }
 
-    private @Nullable Object runFenced(MethodInvocation invocation, LockedCall call, @Nullable LockedTransaction transaction, boolean joins)
-            throws Throwable {
+    private @Nullable Object runFenced(MethodInvocation invocation, LockedCall call, @Nullable LockedTransaction transaction) throws Throwable {
         if (transaction == null) {
             throw new IllegalTransactionStateException(call.method + " has fenced = true, but runs without a transaction: add @Transactional");
         }
@@ -55,10 +58,6 @@ final class ClaimInterceptor implements MethodInterceptor {
         }
         fences.get().claim(call, transaction, invocation.getArguments());
         Object result = invocation.proceed();
-        if (joins) {
-            // The next claim in this transaction would refuse unflushed changes, although this one covers them.
-            Entities.inTransaction().forEach(Entities::flush);
-        }
         call.hasReturnedFenced = true;
         return result;
     }

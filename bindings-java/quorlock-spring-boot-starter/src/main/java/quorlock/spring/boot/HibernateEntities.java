@@ -6,12 +6,15 @@ import jakarta.persistence.PersistenceException;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import org.hibernate.CacheMode;
 import org.hibernate.FlushMode;
 import org.hibernate.Session;
+import org.hibernate.SessionEventListener;
 import org.hibernate.UnresolvableObjectException;
-import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.jspecify.annotations.Nullable;
@@ -89,7 +92,11 @@ final class HibernateEntities implements Entities {
         }
         List<Runnable> guards =
                 loaded.stream().flatMap(entity -> entity.parts().map(part -> guard(method, entity, part, transaction))).toList();
-        differences.deleted.forEach(entity -> session.evict(entity.instance()));
+        for (LoadedEntity entity : differences.deleted) {
+            session.evict(entity.instance());
+            refuseChange(transaction, entity::contents, method, "the claim has detached a " + entity.entry().getEntityName()
+                    + " that is deleted or hidden by a restriction, and it was changed afterwards");
+        }
         // Both calls cascade: the eviction perhaps to an entity that still exists, and the refresh to a deleted one.
         if (!differences.existing.stream().allMatch(entity -> session.contains(entity.instance()))) {
             throw conflict(method, "an entity that was loaded before the claim has been deleted");
@@ -110,7 +117,6 @@ final class HibernateEntities implements Entities {
         try (Session current = ((Session) session).sessionWithOptions().connection().openSession()) {
             current.setCacheMode(CacheMode.IGNORE);
             current.setHibernateFlushMode(FlushMode.MANUAL);
-            current.setDefaultReadOnly(true);
             loaded.stream().collect(Collectors.groupingBy(LoadedEntity::persister)).forEach((type, entities) -> prefetch(current, type, entities));
             for (LoadedEntity entity : loaded) {
                 Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId());
@@ -138,20 +144,36 @@ final class HibernateEntities implements Entities {
     /** Returns what to run after the refresh. If that has replaced {@code part}, the program must not change the old object. */
     private Runnable guard(LockedMethod method, LoadedEntity entity, LoadedEntity.Part part, LockedTransaction transaction) {
         Object old = part.value();
-        if (old == null || !(old instanceof PersistentCollection || part.type().isComponentType())) {
-            return () -> {};
-        }
+        boolean isChangeable = part.type().isMutable() || part.type().isCollectionType();
         return () -> {
-            if (entity.parts().noneMatch(now -> now.value() == old)) {
-                Object copy = part.type().deepCopy(old, session.getFactory());
-                transaction.checkBeforeCommit(() -> {
-                    if (old instanceof PersistentCollection<?> collection ? collection.isDirty() : !entity.isSame(part.type(), copy, old)) {
-                        throw conflict(method, "the claim has refreshed an outdated " + entity.entry().getEntityName()
-                                + ", and one of its former collections or embedded objects was changed afterwards");
-                    }
-                });
+            if (old != null && isChangeable && entity.parts().noneMatch(now -> now.value() == old)) {
+                refuseChange(transaction, () -> new Contents(session).of(part.type(), old), method, "the claim has refreshed an outdated "
+                        + entity.entry().getEntityName() + ", and one of its former collections or values was changed afterwards");
             }
         };
+    }
+
+    /** Fails the commit if {@code contents} change from now on, because Hibernate would not save that. */
+    private void refuseChange(LockedTransaction transaction, Supplier<@Nullable Object> contents, LockedMethod method, String reason) {
+        AtomicReference<@Nullable Object> known = new AtomicReference<>(contents.get());
+        Runnable check = () -> {
+            Object now = contents.get();
+            // Each change is reported once, so that a retry in the same session can succeed.
+            if (!Objects.equals(known.getAndSet(now), now)) {
+                throw conflict(method, reason);
+            }
+        };
+        transaction.checkBeforeCommit(check);
+        session.addEventListeners(new BeforeFlush(check));
+    }
+
+    /** With open-in-view, the session has later transactions. */
+    @SuppressWarnings("serial")
+    private record BeforeFlush(Runnable check) implements SessionEventListener {
+        @Override
+        public void flushStart() {
+            check.run();
+        }
     }
 
     private static ConflictException conflict(LockedMethod method, String reason) {

@@ -1,14 +1,8 @@
 package quorlock.spring.boot;
 
-import java.util.Arrays;
-import java.util.Collection;
-import java.util.HashSet;
 import java.util.List;
-import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.Set;
-import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.Hibernate;
@@ -18,10 +12,8 @@ import org.hibernate.engine.spi.CollectionEntry;
 import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
-import org.hibernate.metamodel.mapping.JdbcMapping;
 import org.hibernate.persister.collection.CollectionPersister;
 import org.hibernate.persister.entity.EntityPersister;
-import org.hibernate.type.CollectionType;
 import org.hibernate.type.CompositeType;
 import org.hibernate.type.Type;
 import org.jspecify.annotations.Nullable;
@@ -55,7 +47,9 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
     }
 
     private boolean isChangedCollection(Part part) {
-        if (part.value instanceof PersistentCollection<?> collection) {
+        boolean isArray = part.type.isCollectionType() && part.value != null && part.value.getClass().isArray();
+        Object tracked = isArray ? session.getPersistenceContextInternal().getCollectionHolder(part.value) : part.value;
+        if (tracked instanceof PersistentCollection<?> collection) {
             CollectionEntry loaded = session.getPersistenceContextInternal().getCollectionEntry(collection);
             CollectionPersister persister = loaded == null ? null : loaded.getLoadedPersister();
             // The flag misses a change inside an embedded element.
@@ -76,9 +70,10 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
             return Stream.empty();
         }
         Stream<Part> itself = Stream.of(new Part(type, value));
-        if (value == null || !(type instanceof CompositeType embedded)) {
+        if (value == null || !Contents.isEmbedded(type)) {
             return itself;
         }
+        CompositeType embedded = (CompositeType) type;
         Object[] values = embedded.getPropertyValues(value);
         return Stream.concat(itself, IntStream.range(0, values.length).boxed().flatMap(i -> parts(embedded.getSubtypes()[i], values[i])));
     }
@@ -91,44 +86,25 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
     }
 
     /** What we have not loaded counts as the same. */
-    boolean isSame(Type type, @Nullable Object ours, @Nullable Object theirs) {
+    private boolean isSame(Type type, @Nullable Object ours, @Nullable Object theirs) {
         if (ours == LazyPropertyInitializer.UNFETCHED_PROPERTY || (type.isCollectionType() && !Hibernate.isInitialized(ours))) {
             return true;
         }
-        if (ours == null || theirs == null || theirs == LazyPropertyInitializer.UNFETCHED_PROPERTY) {
-            return ours == null && theirs == null;
-        }
-        if (type instanceof CompositeType embedded && ours.getClass() == theirs.getClass()) {
+        if (Contents.isEmbedded(type) && ours != null && theirs != null && ours.getClass() == theirs.getClass()) {
+            CompositeType embedded = (CompositeType) type;
             Object[] left = embedded.getPropertyValues(ours);
             Object[] right = embedded.getPropertyValues(theirs);
             return IntStream.range(0, left.length).allMatch(i -> isSame(embedded.getSubtypes()[i], left[i], right[i]));
         }
-        if (type instanceof CollectionType collection) {
-            Type element = collection.getElementType(session.getFactory());
-            return elements(element, ours).equals(elements(element, theirs));
+        if (type.isCollectionType()) {
+            Hibernate.initialize(theirs);
         }
-        return type.isEqual(ours, theirs, session.getFactory()) || (type instanceof JdbcMapping column
-                && Objects.deepEquals(column.convertToRelationalValue(ours), column.convertToRelationalValue(theirs)));
+        Contents contents = new Contents(session);
+        return Objects.equals(contents.of(type, ours), contents.of(type, theirs));
     }
 
-    /** Returns a copy of a collection that another session's copy can equal. */
-    private Object elements(Type type, Object collection) {
-        if (collection instanceof Map<?, ?> map) {
-            return map.entrySet().stream().map(it -> Arrays.asList(it.getKey(), comparable(type, it.getValue()))).collect(Collectors.toSet());
-        }
-        if (collection instanceof Collection<?> items) {
-            List<?> copy = items.stream().map(item -> comparable(type, item)).toList();
-            return collection instanceof Set ? new HashSet<>(copy) : copy;
-        }
-        return collection;
-    }
-
-    private @Nullable Object comparable(Type type, @Nullable Object element) {
-        if (element != null && type instanceof CompositeType embedded) {
-            Object[] values = embedded.getPropertyValues(element);
-            return IntStream.range(0, values.length).mapToObj(i -> comparable(embedded.getSubtypes()[i], values[i])).toList();
-        }
-        boolean isEntity = element != null && type.isEntityType();
-        return isEntity ? session.getEntityManagerFactory().getPersistenceUnitUtil().getIdentifier(element) : element;
+    /** Returns a copy of all values, which differs from a later one if the program has changed the entity. */
+    List<@Nullable Object> contents() {
+        return new Contents(session).ofAll(persister().getPropertyTypes(), persister().getValues(instance));
     }
 }

@@ -93,6 +93,12 @@ final class LockedTransaction implements TransactionSynchronization {
         isSuspended = false;
     }
 
+    /** This may have undone a claim. */
+    @Override
+    public void savepointRollback(Object savepoint) {
+        fencedNames.clear();
+    }
+
     /** Without a claim, only the lease protects the commit. */
     @Override
     public void beforeCommit(boolean readOnly) {

@@ -56,10 +56,12 @@ final class RedisSettings {
         List<String> sentinels = list("sentinel.nodes");
         if (!sentinels.isEmpty()) {
             String primary = string("sentinel.master").orElseThrow(() -> new InvalidArgumentException(PREFIX + "sentinel.master is not set"));
-            String login = Stream.of("sentinel_user=" + escape(secret("sentinel.username")), "sentinel_pass=" + escape(secret("sentinel.password")))
+            String user = "sentinel_user=" + escape(secret("sentinel.username"));
+            String login = Stream.of(user, "sentinel_pass=" + escape(secret("sentinel.password")))
                     .filter(parameter -> !parameter.endsWith("="))
                     .collect(Collectors.joining("&"));
-            return scheme + "+sentinel://" + String.join(",", sentinels) + "/" + escape(primary) + "/" + database + (login.isEmpty() ? "" : "?" + login);
+            String path = "/" + escape(primary) + "/" + database;
+            return scheme + "+sentinel://" + String.join(",", sentinels) + path + (login.isEmpty() ? "" : "?" + login);
         }
         List<String> nodes = list("cluster.nodes");
         if (!nodes.isEmpty()) {
