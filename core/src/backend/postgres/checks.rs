@@ -3,12 +3,18 @@
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{Check, Risk};
 
-/// A standby that is disconnected may still have a slot. A logical subscriber is no standby.
+/// A standby that is disconnected may still have a slot. A logical subscriber or a base backup is no standby. `subscribers` are the
+/// receivers that can confirm a commit but cannot be promoted. Only privileged users see a receiver's state, so names are compared.
 pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10)) FROM (\
     SELECT name, setting AS value FROM pg_catalog.pg_settings WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names') \
+    UNION ALL SELECT 'subscribers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
+        WHERE application_name = 'pg_receivewal' OR pid IN (SELECT active_pid FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical') \
+    UNION ALL SELECT 'receivers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
     UNION ALL SELECT name, value::text FROM (VALUES \
+    ('idle_subscribers', (SELECT count(*) FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT active)), \
     ('standbys', (SELECT count(*) FROM pg_catalog.pg_stat_replication r FULL JOIN pg_catalog.pg_replication_slots s ON s.active_pid = r.pid \
-        WHERE s.slot_type IS DISTINCT FROM 'logical')), \
+        WHERE s.slot_type IS DISTINCT FROM 'logical' AND r.state IS DISTINCT FROM 'backup' \
+        AND r.application_name IS DISTINCT FROM 'pg_basebackup')), \
     ('max_connections', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int), \
     ('sessions', (SELECT sum(numbackends) FROM pg_catalog.pg_stat_database)), \
     ('datconnlimit', (SELECT datconnlimit FROM pg_catalog.pg_database WHERE datname = current_database())), \
@@ -25,6 +31,12 @@ const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
     "a failover can promote a standby that lacks a lock, which admits a second holder",
     "set synchronous_standby_names, and synchronous_commit = on",
+);
+
+const SUBSCRIBER_CONFIRMS: Risk = Risk::new(
+    Check::Replication,
+    "a failover can promote a standby that lacks a lock, which admits a second holder",
+    "list only physical standbys in synchronous_standby_names, by name",
 );
 
 pub(super) fn judge(facts: &Facts) -> [(Check, Verdict); 3] {
@@ -50,15 +62,40 @@ fn replication(facts: &Facts) -> Verdict {
         let cause = if names.is_empty() { "synchronous_standby_names is empty" } else { "synchronous_commit is local" };
         return risk_if(true, FAILOVER_LOSES, cause);
     }
+    if names.split('"').skip(1).step_by(2).any(|quoted| quoted.contains([',', '(', ')'])) || names.contains("\"\"") {
+        return Err("cannot parse the quoted names in synchronous_standby_names".to_owned());
+    }
     // `[ANY | FIRST] N (names)`, or only names.
-    let required =
-        names.split_once('(').and_then(|(head, _)| head.split_whitespace().last()?.parse().ok()).unwrap_or(1);
+    let (head, list) = names.trim_end_matches(')').split_once('(').unwrap_or(("", &names));
+    let required: u32 = head.split_whitespace().last().and_then(|count| count.parse().ok()).unwrap_or(1);
+    let listed: Vec<_> = list.split(',').map(|name| name.trim().trim_matches('"').trim().to_lowercase()).collect();
+    let is_listed = |name: &&String| listed.iter().any(|it| it == "*" || it == *name);
+    let subscribers = application_names(facts, "subscribers")?.iter().filter(is_listed).count() as u32;
+    if subscribers > 0 && required < subscribers + standbys.max(1) {
+        return risk_if(
+            true,
+            SUBSCRIBER_CONFIRMS,
+            "a logical subscriber or pg_receivewal can satisfy synchronous_standby_names",
+        );
+    }
+    let receivers = application_names(facts, "receivers")?;
+    if facts.get::<u32>("idle_subscribers")? > 0 && listed.iter().any(|name| name == "*" || !receivers.contains(name)) {
+        return Err("a logical subscriber is disconnected, and may match synchronous_standby_names".to_owned());
+    }
+    if standbys == 0 {
+        return Err("synchronous_standby_names is set, but no standby is connected".to_owned());
+    }
     if required < standbys {
         return Err(format!(
             "{required} of {standbys} standbys must confirm a lock: a failover must promote one that has"
         ));
     }
     ok("replication is synchronous")
+}
+
+/// Each name follows a `=`, because it may be empty.
+fn application_names(facts: &Facts, fact: &str) -> Result<Vec<String>, String> {
+    Ok(facts.text(fact)?.split('\t').filter_map(|name| Some(name.strip_prefix('=')?.trim().to_lowercase())).collect())
 }
 
 fn connections(facts: &Facts) -> Verdict {
@@ -88,7 +125,33 @@ mod tests {
             (2, "2(*)", "on", "ok"),
         ] {
             let facts = format!("standbys:{standbys}\nsynchronous_standby_names:{names}\nsynchronous_commit:{commit}");
+            let facts = facts + "\nsubscribers:\nreceivers:\nidle_subscribers:0";
             assert_eq!(status(replication(&Facts(Ok(facts)))), expected, "{standbys} {names} {commit}");
+        }
+    }
+
+    #[test]
+    fn a_logical_subscriber_must_not_confirm_in_place_of_a_standby() {
+        for (standbys, names, subscribers, idle, expected) in [
+            (1, "s1", "=cdc", "0", "ok"),
+            (1, "CDC", "=cdc", "0", "risk"),
+            (1, "s1, \"cdc\"", "=other\t=cdc", "0", "risk"),
+            (1, "*", "=", "0", "risk"),
+            (0, "*", "=cdc", "0", "risk"),
+            (1, "ANY 2 (s1, cdc)", "=cdc", "0", "ok"),
+            (2, "ANY 2 (*)", "=cdc", "0", "risk"),
+            (1, "s1", "", "1", "ok"),
+            (1, "*", "", "1", "unknown"),
+            (1, "s1, cdc", "", "1", "unknown"),
+            (1, "\"a,b\"", "=a,b", "0", "unknown"),
+            (0, "s1", "", "0", "unknown"),
+            (1, "s1", "", "", "unknown"),
+        ] {
+            let facts = format!(
+                "standbys:{standbys}\nsynchronous_standby_names:{names}\nsynchronous_commit:on\nsubscribers:{subscribers}\n\
+                 receivers:=s1\t{subscribers}\nidle_subscribers:{idle}"
+            );
+            assert_eq!(status(replication(&Facts(Ok(facts)))), expected, "{standbys} {names} {subscribers} {idle}");
         }
     }
 }
