@@ -8,7 +8,7 @@ use crate::net::risks::{Check, Risk};
 use std::sync::Arc;
 
 /// Each returns names and values, and needs no privilege. The session's `max_user_connections` includes the account's own limit.
-const QUERIES: [&str; 3] = [
+const QUERIES: [&str; 4] = [
     "SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on', 'max_connections', \
      'max_user_connections', 'group_replication_group_name', 'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', \
      'rpl_semi_sync_master_wait_for_slave_count', 'rpl_semi_sync_source_wait_for_replica_count', 'rpl_semi_sync_master_wait_no_slave', \
@@ -16,6 +16,7 @@ const QUERIES: [&str; 3] = [
     "SHOW GLOBAL STATUS WHERE Variable_name IN ('Threads_connected', 'Slaves_connected', 'Rpl_semi_sync_master_status', \
      'Rpl_semi_sync_source_status')",
     "SELECT 'user_sessions', COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1)",
+    "SELECT 'database', COALESCE(DATABASE(), '')",
 ];
 /// After its timeout, semisynchronous replication becomes asynchronous. A failover is over long before this.
 const MIN_SEMISYNC_TIMEOUT_MS: u64 = 3_600_000;
@@ -29,6 +30,11 @@ const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
     "a failover can promote a replica that lacks a lock, which admits a second holder",
     "enable semisynchronous replication, with a timeout of at least an hour (rpl_semi_sync_master_timeout)",
+);
+const NOT_LOGGED: Risk = Risk::new(
+    Check::Replication,
+    "no replica receives the locks, so a failover admits a second holder",
+    "change binlog_do_db or binlog_ignore_db, so that the binary log includes this database",
 );
 const POLLS: Risk =
     Risk::new(Check::Fifo, "waiters poll, and are not served in FIFO order", "use a server on which GET_LOCK works");
@@ -48,6 +54,15 @@ pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<[(Check,
             && let Some(replicas) = ignore_server_error(pool.rows(query).await.map(Some))?
         {
             text += &format!("Slaves_connected:{}\n", replicas.len());
+        }
+    }
+    // MySQL 8.4 has only the second form. Both need the privilege REPLICATION CLIENT.
+    for query in ["SHOW MASTER STATUS", "SHOW BINARY LOG STATUS"] {
+        if text.contains("log_bin:ON") && !text.contains("Binlog_Do_DB:") {
+            for row in ignore_server_error(pool.rows(query).await)? {
+                text +=
+                    &format!("Binlog_Do_DB:{}\nBinlog_Ignore_DB:{}\n", row.get::<String>(2)?, row.get::<String>(3)?);
+            }
         }
     }
     let facts = Facts(Ok(text));
@@ -82,7 +97,8 @@ fn persistence(facts: &Facts) -> Verdict {
 
 fn replication(facts: &Facts) -> Verdict {
     if is_galera(facts) {
-        return ok("Galera replicates each write before it commits");
+        let sound = "Galera replicates each write before it commits";
+        return if facts.text("log_bin")? == "ON" { unless_filtered(facts, ok(sound)) } else { ok(sound) };
     }
     if facts.text("log_bin")? != "ON" {
         return ok("there is no binary log, and so no replica");
@@ -109,12 +125,24 @@ fn replication(facts: &Facts) -> Verdict {
             "rpl_semi_sync_master_wait_no_slave is OFF, so the timeout does not apply",
         );
     }
-    match facts.get("rpl_semi_sync_master_wait_for_slave_count").unwrap_or(1) {
+    let confirmed = match facts.get("rpl_semi_sync_master_wait_for_slave_count").unwrap_or(1) {
         required if required < replicas => {
             Err(format!("{required} of {replicas} replicas must confirm a lock: a failover must promote one that has"))
         }
         _ => ok("replication is semisynchronous"),
-    }
+    };
+    unless_filtered(facts, confirmed)
+}
+
+/// Returns `verdict` if the binary log includes the locks' database. A list of included databases overrides that of ignored ones.
+fn unless_filtered(facts: &Facts, verdict: Verdict) -> Verdict {
+    let read = |name| facts.text(name).map_err(|_| "cannot read the binary log's filters: grant REPLICATION CLIENT");
+    let (included, ignored, database) = (read("Binlog_Do_DB")?, read("Binlog_Ignore_DB")?, facts.text("database")?);
+    let is_logged = match included.is_empty() {
+        true => !ignored.split(',').any(|name| name.eq_ignore_ascii_case(&database)),
+        false => included.split(',').any(|name| name == database),
+    };
+    if is_logged { verdict } else { risk_if(true, NOT_LOGGED, format!("the binary log leaves out {database}")) }
 }
 
 fn connections(facts: &Facts) -> Verdict {
@@ -147,7 +175,9 @@ mod tests {
     #[test]
     fn replication_must_not_fall_back_to_asynchronous() {
         let sound = "log_bin:ON Slaves_connected:1 Rpl_semi_sync_master_status:ON rpl_semi_sync_master_timeout:3600000 \
-                     rpl_semi_sync_master_wait_no_slave:ON";
+                     rpl_semi_sync_master_wait_no_slave:ON database:locks";
+        assert_eq!(status(replication(&facts(sound))), "unknown");
+        let sound = format!("{sound} Binlog_Do_DB: Binlog_Ignore_DB:");
         // The first line with a name counts.
         for (change, expected) in [
             ("", "ok"),
@@ -159,6 +189,11 @@ mod tests {
             ("Slaves_connected:2", "unknown"),
             ("Slaves_connected:2 rpl_semi_sync_master_wait_for_slave_count:2", "ok"),
             ("group_replication_group_name:a", "unknown"),
+            ("Binlog_Do_DB:shop,locks2", "risk"),
+            ("Binlog_Do_DB:shop,locks Binlog_Ignore_DB:locks", "ok"),
+            ("Binlog_Ignore_DB:shop,locks", "risk"),
+            ("Binlog_Ignore_DB:shop", "ok"),
+            ("Binlog_Ignore_DB:locks wsrep_on:ON", "risk"),
         ] {
             assert_eq!(status(replication(&facts(&format!("{change} {sound}")))), expected, "{change}");
         }
