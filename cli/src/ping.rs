@@ -82,9 +82,19 @@ fn obstacle_to_grant(client: &Client, servers: &[ProbedServer]) -> Option<String
             &format!("{address}: {error}. If this user may lock only some names, pass --prefix")
         }
         Some((address, error)) => &format!("{address}: {error}"),
-        None => "too many servers are down, are replicas or restarted recently",
+        None => &servers.iter().filter_map(|(server, _, _)| why_unusable(server)).collect::<Vec<_>>().join("; "),
     };
+    let reason = if reason.is_empty() { "too many servers have restarted recently" } else { reason };
     Some(format!("no lock can be granted: {reason}"))
+}
+
+fn why_unusable(server: &ServerStatus) -> Option<String> {
+    let cause = match &server.answer {
+        Err(cause) => cause.as_str(),
+        Ok(_) if server.role == Some("replica") => "it is a replica",
+        Ok(_) => server.guarded.map(|_| "restarted recently")?,
+    };
+    Some(format!("{}: {cause}", server.address))
 }
 
 fn obstacle_to_restart((server, grant_error, _): &ProbedServer) -> Option<String> {
