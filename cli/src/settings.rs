@@ -133,16 +133,22 @@ impl Settings {
         self.client_with(SERVER_TIMEOUT, None)
     }
 
+    /// A client that never writes a quorum's member list.
+    pub(crate) fn examiner(&self) -> quorlock::Result<Client> {
+        quorlock::bridge::examiner(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
+    }
+
     /// With `--exact-keys` on ZooKeeper, the session timeout follows `ttl`.
     pub(crate) fn client_with(&self, timeout: Duration, ttl: Option<Duration>) -> quorlock::Result<Client> {
+        Client::with_options(self.urls.clone(), self.options_with(timeout, ttl))
+    }
+
+    fn options_with(&self, timeout: Duration, ttl: Option<Duration>) -> ClientOptions {
         let ttl = ttl.filter(|_| self.exact_keys());
         // It only sets the length of the restart guard. Without one, it would reject a longer `--ttl`.
         let max_ttl = self.options.max_ttl.filter(|_| self.urls.len() > 1 || self.options.restart_guard == Some(true));
         let timeout = max_ttl.map_or(timeout, |max_ttl| timeout.min(max_ttl / 3));
-        Client::with_options(
-            self.urls.clone(),
-            ClientOptions { server_timeout: Some(timeout), ttl, max_ttl, ..self.options.clone() },
-        )
+        ClientOptions { server_timeout: Some(timeout), ttl, max_ttl, ..self.options.clone() }
     }
 
     pub(crate) fn exact_keys(&self) -> bool {

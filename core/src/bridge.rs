@@ -2,10 +2,11 @@
 
 use crate::client::{Client, ServerStatus};
 use crate::error::{Error, LostReason, Result};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::lease::holding::loss_callback::RunOn;
 use crate::lease::holding::machine::Event;
-use crate::options::LockOptions;
+use crate::options::{ClientOptions, LockOptions};
 use crate::primitives::admin::{doctor, probe};
 use crate::primitives::job_lock;
 use crate::primitives::scheduled::{self, JobRecord, JobRun, Scheduled, ScheduledJob};
@@ -241,6 +242,11 @@ pub async fn ping(client: &Client, timeout: Duration) -> Result<Vec<(ServerStatu
     let warnings =
         client.handle.state()?.backends.iter().map(|backend| backend.connection().traffic().risks.messages());
     Ok(servers.into_iter().zip(warnings).collect())
+}
+
+/// Creates a client for [`diagnose`]. It reads a quorum's member list but never writes it, so it must take no lock but a test lock.
+pub fn examiner(urls: Vec<String>, options: ClientOptions) -> Result<Client> {
+    ClientHandle::examiner(urls, options).map(|handle| Client { handle })
 }
 
 /// Examines the servers that `client` has just pinged and [probed](probe) with this `prefix`. `ttl` and `timeout` are the TTL and the

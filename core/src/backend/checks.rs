@@ -15,10 +15,15 @@ pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Fences follow the clocks, and the scripts accept this much difference.
 const MAX_OFFSET_MS: u64 = 500;
 
-pub(crate) const UNREACHABLE: Risk = Risk::new(
+const UNREACHABLE: Risk = Risk::new(
     Check::Reachable,
     "a server is unusable, so fewer failures are tolerated",
     "start it, or correct the URL",
+);
+const UNUSABLE: Risk = Risk::new(
+    Check::Reachable,
+    "a server is unusable, so fewer failures are tolerated",
+    "remove that cause; for a rejected connection, correct the credentials, the permissions or the TLS settings",
 );
 pub(crate) const POLLS: Risk = Risk::new(
     Check::Fifo,
@@ -61,6 +66,12 @@ pub(crate) fn ok(detail: impl Display) -> Verdict {
 
 pub(crate) fn risk_if(is_present: bool, risk: Risk, detail: impl Display) -> Verdict {
     Ok((is_present.then_some(risk), detail.to_string()))
+}
+
+/// The verdict on a server that cannot be used. Starting it helps only if nothing has answered.
+pub(crate) fn unusable(cause: &str) -> Verdict {
+    let is_silent = ["connection refused", "no answer", "not connected", "resolve"].iter().any(|it| cause.contains(it));
+    risk_if(true, if is_silent && !cause.contains("TLS") { UNREACHABLE } else { UNUSABLE }, cause)
 }
 
 impl Finding {
@@ -162,6 +173,19 @@ pub(crate) mod tests {
         assert_eq!(facts("ab:1 a:2\r").get("a"), Ok(2));
         assert_eq!(facts("a:x").get::<u8>("a"), Err("the server does not report a".to_owned()));
         assert_eq!(Facts(Err("denied".to_owned())).text("a"), Err("cannot read a: denied".to_owned()));
+    }
+
+    #[test]
+    fn only_a_silent_server_needs_to_be_started() {
+        for (cause, expected) in [
+            ("connection refused", UNREACHABLE),
+            ("no answer within 3000 ms", UNREACHABLE),
+            ("wrong user or password", UNUSABLE),
+            ("NOPERM this user has no permissions", UNUSABLE),
+            ("no answer to the TLS handshake", UNUSABLE),
+        ] {
+            assert_eq!(unusable(cause).unwrap().0, Some(expected), "{cause}");
+        }
     }
 
     #[test]

@@ -135,6 +135,14 @@ pub(crate) trait Connection: Send + Sync {
     fn ping(&self, timeout: Duration) -> Response<Pong>;
     /// Reads and judges the servers' settings, within seconds. It changes nothing, and names no key but those of `test_lock`.
     fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination>;
+    /// The addresses of a cluster's primaries, once a ping has discovered them. Empty if one server has all keys.
+    fn primaries(&self) -> Vec<String> {
+        Vec::new()
+    }
+    /// Which of the [`Connection::primaries`] has `key`.
+    fn primary_of(&self, _key: &str) -> Option<String> {
+        None
+    }
     /// Deletes the client's registration permanently. On an unreachable server, it expires instead.
     fn unregister(&self) -> BoxFuture<'static, ()>;
     /// Closes the connection once everything that was sent has been answered.

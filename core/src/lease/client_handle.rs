@@ -31,9 +31,19 @@ struct Inner {
 impl ClientHandle {
     /// Validates the configuration, but does not connect yet.
     pub(crate) fn new(urls: Vec<String>, options: ClientOptions) -> Result<ClientHandle> {
-        let config = Arc::new(ClientConfig::new(&urls, options)?);
-        let inner = Inner { config, state: PerProcess::new(), closed: AtomicBool::new(false) };
-        Ok(ClientHandle { inner: Arc::new(inner), request: None, within: None })
+        ClientConfig::new(&urls, options).map(ClientHandle::with_config)
+    }
+
+    /// See [`ClientSettings::is_examiner`].
+    pub(crate) fn examiner(urls: Vec<String>, options: ClientOptions) -> Result<ClientHandle> {
+        let mut config = ClientConfig::new(&urls, options)?;
+        Arc::get_mut(&mut config.settings).expect("the settings are not shared yet").is_examiner = true;
+        Ok(ClientHandle::with_config(config))
+    }
+
+    fn with_config(config: ClientConfig) -> ClientHandle {
+        let inner = Inner { config: Arc::new(config), state: PerProcess::new(), closed: AtomicBool::new(false) };
+        ClientHandle { inner: Arc::new(inner), request: None, within: None }
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {

@@ -42,6 +42,7 @@ checks! {
     Version "version",
     Clock "clock",
     Latency "latency",
+    Members "members",
 }
 
 /// Something that can give a lock two holders, lose it, or break the order of its waiters.

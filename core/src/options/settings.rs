@@ -42,6 +42,8 @@ pub(crate) struct ClientSettings {
     /// Whether the client has a quorum with a restart guard. A lease there is valid for at most `max_ttl` after each confirmation.
     pub guards_quorum: bool,
     pub restart_guard: Option<bool>,
+    /// The client only examines its servers. Its URLs may be wrong, so it must not store them as a quorum's member list.
+    pub is_examiner: bool,
     pub confirm_replicas: u32,
     pub keep_fence: Duration,
     pub ca_file: Option<Pem>,
@@ -132,6 +134,7 @@ impl ClientOptions {
             enforces_max_ttl: self.max_ttl.is_some() || self.restart_guard == Some(true),
             guards_quorum: servers > 1 && self.restart_guard != Some(false),
             restart_guard: self.restart_guard,
+            is_examiner: false,
             confirm_replicas,
             keep_fence,
             ca_file: pem(&self.ca_file),
@@ -225,6 +228,10 @@ impl ClientSettings {
     /// Validates a TTL. Errors call it `parameter`.
     pub(crate) fn check_ttl(&self, parameter: &str, ttl: Duration) -> Result<()> {
         self.check_lease_time(parameter, ttl)?;
+        self.check_max_ttl(parameter, ttl)
+    }
+
+    pub(crate) fn check_max_ttl(&self, parameter: &str, ttl: Duration) -> Result<()> {
         if self.enforces_max_ttl && !self.guards_quorum && ttl > self.max_ttl {
             return Err(Error::invalid(parameter, ms(ttl), format!("must not exceed max_ttl ({})", ms(self.max_ttl))));
         }

@@ -309,6 +309,10 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
             let nodes = async { S::examine_nodes(&database, database.nodes.all(&database.url).await).await };
             let (settings, clock, fifo, mut findings) =
                 tokio::join!(checks::step(settings), checks::read_clock(time), fifo, nodes);
+            // A URL with one server is that server's only name.
+            if findings.iter().filter(|it| it.check == Check::Reachable).count() == 1 {
+                findings.iter_mut().for_each(|it| it.server.clone_from(&address));
+            }
             let unknown =
                 |error: BackendError| S::CHECKS.iter().map(|check| (*check, Err(error.cause.clone()))).collect();
             let mut verdicts: Vec<_> = settings.unwrap_or_else(unknown);

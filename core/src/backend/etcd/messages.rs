@@ -10,6 +10,8 @@ pub(super) struct Empty {}
 
 #[derive(Clone, Copy, Message)]
 pub(super) struct ResponseHeader {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
     #[prost(uint64, tag = "3")]

@@ -2,6 +2,10 @@
 
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{Check, Risk};
+use std::time::Duration;
+
+/// The default `min-replicas-max-lag`. A primary that is cut off keeps granting locks for that many seconds.
+const MAX_LAG_S: u32 = 10;
 
 pub(super) const EVICTS: Risk = Risk::new(
     Check::Eviction,
@@ -11,7 +15,7 @@ pub(super) const EVICTS: Risk = Risk::new(
 const FORGETS: Risk = Risk::new(
     Check::Persistence,
     "a crash or a power failure can lose a held lock, which admits a second holder",
-    "set appendonly yes and appendfsync always, or restart_guard in all clients",
+    "set appendonly yes and appendfsync always in redis.conf, or with CONFIG SET and CONFIG REWRITE; or set restart_guard in all clients",
 );
 const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
@@ -21,8 +25,16 @@ const FAILOVER_LOSES: Risk = Risk::new(
 const OLD_PRIMARY_GRANTS: Risk = Risk::new(
     Check::MinReplicas,
     "a primary that is cut off keeps granting locks after a failover",
-    "set min-replicas-to-write 1 on all servers; with one replica, set confirm_replicas instead",
+    "on all servers, set min-replicas-to-write to half of the replicas, rounded up, and min-replicas-max-lag to at most 10; with one \
+     replica, set confirm_replicas instead",
 );
+const OTHER_MEMBERS: Risk = Risk::new(
+    Check::Members,
+    "clients with different server lists can both hold a lock, and put healthy servers under the restart guard",
+    "use the same URLs everywhere; if these are right, a server has restarted, and the next client or ping updates the list",
+);
+const GUARDED: Risk =
+    Risk::new(Check::TestLock, "the server grants no locks yet", "wait until its restart guard has ended");
 
 /// How the client protects its locks from a server that loses them.
 #[derive(Clone, Copy)]
@@ -54,24 +66,54 @@ pub(super) fn persistence(info: &Facts, config: &Facts, protection: Protection) 
     risk_if(fsync != "always", FORGETS, format!("appendfsync is {fsync}"))
 }
 
-/// `known_replicas` is the least number of replicas that a failover could promote, whether or not they are connected.
-pub(super) fn replication(info: &Facts, known_replicas: u32, protection: Protection) -> [(Check, Verdict); 2] {
+/// `known_replicas` is the least number of replicas that a failover could promote, whether or not they are connected. It is `None` if
+/// no sentinel has reported it.
+pub(super) fn replication(
+    info: &Facts,
+    config: &Facts,
+    known_replicas: Option<u32>,
+    protection: Protection,
+) -> [(Check, Verdict); 2] {
     let Protection { is_guarded, confirm_replicas } = protection;
-    let judge = |risk, is_covered: bool, cover: &str| match info.get::<u32>("connected_slaves")?.max(known_replicas) {
-        0 => ok("there is no replica"),
-        count if count > confirm_replicas && is_covered => ok(cover),
-        count => risk_if(
-            count > confirm_replicas,
-            risk,
-            format!("the number of replicas is {count}, and confirm_replicas is {confirm_replicas}"),
-        ),
+    let judge = |risk, cover: &dyn Fn(u32) -> Option<Verdict>| -> Verdict {
+        let count = info.get::<u32>("connected_slaves")?.max(known_replicas.unwrap_or(0));
+        let detail = format!("the number of replicas is {count}, and confirm_replicas is {confirm_replicas}");
+        let verdict = match count {
+            0 => ok("there is no replica"),
+            _ if count <= confirm_replicas => ok(detail),
+            _ => cover(count).unwrap_or_else(|| risk_if(true, risk, detail)),
+        }?;
+        if verdict.0.is_none() && known_replicas.is_none() {
+            return Err("no sentinel reports the number of replicas: allow SENTINEL MASTER".to_owned());
+        }
+        Ok(verdict)
     };
-    // INFO has this field only if min-replicas-to-write is in effect, so CONFIG is not needed.
-    let needs_replicas = info.text("min_slaves_good_slaves").is_ok();
-    [
-        (Check::Replication, judge(FAILOVER_LOSES, is_guarded, "the restart guard covers a failover")),
-        (Check::MinReplicas, judge(OLD_PRIMARY_GRANTS, needs_replicas, "min-replicas-to-write is set")),
-    ]
+    let guard = |_: u32| is_guarded.then(|| ok("the restart guard covers a failover"));
+    let minimum = |count: u32| needs_replicas(info).then(|| min_replicas(config, count));
+    [(Check::Replication, judge(FAILOVER_LOSES, &guard)), (Check::MinReplicas, judge(OLD_PRIMARY_GRANTS, &minimum))]
+}
+
+/// INFO has this field only if min-replicas-to-write is in effect.
+pub(super) fn needs_replicas(info: &Facts) -> bool {
+    info.text("min_slaves_good_slaves").is_ok()
+}
+
+/// The old and the new primary share the other `replicas - 1`, and must not both have enough of them.
+fn min_replicas(config: &Facts, replicas: u32) -> Verdict {
+    let (minimum, lag): (u32, u32) = (config.get("min-replicas-to-write")?, config.get("min-replicas-max-lag")?);
+    let detail = format!("min-replicas-to-write is {minimum} of {replicas}, and min-replicas-max-lag is {lag}");
+    risk_if(minimum < replicas.div_ceil(2) || !(1..=MAX_LAG_S).contains(&lag), OLD_PRIMARY_GRANTS, detail)
+}
+
+pub(super) fn members(list_differs: Option<bool>) -> Verdict {
+    match list_differs.ok_or("cannot read the quorum's member list")? {
+        true => risk_if(true, OTHER_MEMBERS, "the stored member list has other servers than these URLs"),
+        false => ok("no other member list of this size is stored"),
+    }
+}
+
+pub(super) fn guarded(left: Duration) -> Verdict {
+    risk_if(true, GUARDED, format!("restarted recently: restart guard active for {} s", left.as_secs_f64().ceil()))
 }
 
 pub(super) fn connections(info: &Facts) -> Verdict {
@@ -118,13 +160,46 @@ mod tests {
             ("connected_slaves:0", 0, false, 0, ["ok", "ok"]),
             ("connected_slaves:0", 1, false, 0, ["risk", "risk"]),
             ("connected_slaves:1", 1, false, 1, ["ok", "ok"]),
+            ("connected_slaves:1", 2, false, 1, ["risk", "risk"]),
             ("connected_slaves:2", 1, false, 1, ["risk", "risk"]),
             ("connected_slaves:2 min_slaves_good_slaves:2", 0, false, 0, ["risk", "ok"]),
             ("connected_slaves:2", 0, true, 0, ["ok", "risk"]),
             ("", 1, true, 1, ["unknown", "unknown"]),
         ] {
-            let verdicts = replication(&facts(info), known, Protection { is_guarded, confirm_replicas });
+            let config = facts("min-replicas-to-write:1 min-replicas-max-lag:10");
+            let verdicts = replication(&facts(info), &config, Some(known), Protection { is_guarded, confirm_replicas });
             assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), expected, "{info} {known} {confirm_replicas}");
         }
+    }
+
+    #[test]
+    fn replicas_that_no_sentinel_has_counted_are_never_ok() {
+        for (confirm_replicas, expected) in [(0, "risk"), (1, "unknown")] {
+            let protection = Protection { is_guarded: false, confirm_replicas };
+            let verdicts = replication(&facts("connected_slaves:1"), &facts(""), None, protection);
+            assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), [expected; 2]);
+        }
+    }
+
+    #[test]
+    fn a_primary_must_need_half_of_its_replicas_and_miss_them_soon() {
+        for (replicas, minimum, lag, expected) in [
+            (2, "1", "10", "ok"),
+            (3, "1", "10", "risk"),
+            (3, "2", "10", "ok"),
+            (5, "2", "10", "risk"),
+            (2, "1", "11", "risk"),
+            (2, "1", "0", "risk"),
+            (2, "1", "", "unknown"),
+            (2, "", "10", "unknown"),
+        ] {
+            let config = facts(&format!("min-replicas-to-write:{minimum} min-replicas-max-lag:{lag}"));
+            assert_eq!(status(min_replicas(&config, replicas)), expected, "{replicas} {minimum} {lag}");
+        }
+    }
+
+    #[test]
+    fn a_member_list_that_was_not_read_is_unknown() {
+        assert_eq!([Some(false), Some(true), None].map(|differs| status(members(differs))), ["ok", "risk", "unknown"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Examines every ZooKeeper member in the URL with four-letter commands. By default, a server allows only `srvr`.
 
 use super::login::open;
-use crate::backend::checks::{self, Facts, Finding, UNREACHABLE, Verdict, ok, risk_if, step};
+use crate::backend::checks::{self, Facts, Finding, Verdict, ok, step, unusable};
 use crate::backend::database::{Database, Node};
 use crate::net::risks::Check;
 use crate::net::tcp::connect_error;
@@ -21,7 +21,7 @@ pub(super) async fn examine_member(database: &Database, node: Node) -> Vec<Findi
         Ok(String::from_utf8_lossy(&reply).into_owned())
     };
     // One at a time, because each takes one of this host's connections.
-    let reachable = step(ask("srvr")).await.map_or_else(|error| risk_if(true, UNREACHABLE, error.cause), serving);
+    let reachable = step(ask("srvr")).await.map_or_else(|error| unusable(&error.cause), serving);
     let replies = step(async { Ok((ask("conf").await?, ask("cons").await?)) }).await.map_err(|error| error.cause);
     let connections = replies.and_then(|(conf, cons)| connections(&conf, &cons));
     Finding::all(database.node_name(node), [(Check::Reachable, reachable), (Check::Connections, connections)])
@@ -29,7 +29,7 @@ pub(super) async fn examine_member(database: &Database, node: Node) -> Vec<Findi
 
 fn serving(srvr: String) -> Verdict {
     if srvr.contains("not currently serving") || srvr.contains("Mode: read-only") {
-        return risk_if(true, UNREACHABLE, "it is not part of a quorum");
+        return unusable("it is not part of a quorum");
     }
     ok(Facts(Ok(srvr)).text("Mode")?)
 }

@@ -2,10 +2,10 @@
 //! client has noticed by itself.
 
 use super::probe;
-use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, UNREACHABLE, Verdict, ok, risk_if};
+use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, Verdict, ok, risk_if, step, unusable};
 use crate::backend::interface::Backend;
 use crate::error::Result;
-use crate::lease::client_handle::ClientHandle;
+use crate::lease::{client_handle::ClientHandle, client_state::ClientState};
 use crate::net::adaptive_timeout::{REQUEST_ROUND_TRIPS, SINGLE_SERVER_TIMEOUT};
 use crate::net::risks::{Check, Risk};
 use crate::runtime;
@@ -48,12 +48,14 @@ pub(crate) async fn diagnose(
 ) -> Result<Vec<Finding>> {
     let client = handle.state()?.clone();
     let test_lock = probe::test_lock(&client, prefix, 0)?;
+    ttl.map_or(Ok(()), |ttl| client.settings.check_max_ttl("ttl", ttl))?;
+    let prefix = prefix.map(str::to_owned);
     let ttl = client.settings.reliable_ttl(ttl.unwrap_or(client.settings.ttl()), Duration::ZERO);
     let timeout = timeout.unwrap_or(SINGLE_SERVER_TIMEOUT);
     runtime::run(Box::pin(async move {
         let examinations = client.backends.iter().zip(probed).map(|(backend, probed)| {
             let examination = backend.connection().examine(&test_lock);
-            examine(&**backend, examination, probed, (ttl, timeout))
+            examine(&client, &**backend, examination, probed, prefix.as_deref(), (ttl, timeout))
         });
         let all = join_all(examinations.collect::<Vec<_>>()).await;
         let mut findings = Vec::new();
@@ -77,25 +79,61 @@ pub(crate) async fn diagnose(
 }
 
 async fn examine(
+    client: &ClientState,
     backend: &dyn Backend,
     examination: impl Future<Output = Examination>,
     Probed { mut round_trip, grant_error }: Probed,
+    prefix: Option<&str>,
     (ttl, timeout): (Duration, Duration),
 ) -> Examination {
     let mut examination = examination.await;
-    let reachable = round_trip.as_ref().map_or_else(|cause| risk_if(true, UNREACHABLE, cause), |_| ok("answers"));
-    let test_lock = round_trip.clone().and_then(|_| {
-        grant_error.map_or_else(|| ok("acquired, renewed and released"), |cause| risk_if(true, CANNOT_GRANT, cause))
-    });
+    let reachable = round_trip.as_ref().map_or_else(|cause| unusable(cause), |_| ok("answers"));
+    let (primaries, address) = (backend.connection().primaries(), backend.address());
+    let findings = &mut examination.findings;
+    // The ping of a cluster fails for any of its primaries, which is no fault of the one in the URL.
+    if !primaries.iter().any(|primary| is_down(findings, primary)) {
+        add_reachable(findings, Finding::new(Check::Reachable, address, reachable));
+    }
+    if primaries.is_empty() || round_trip.is_err() {
+        findings.push(Finding::new(Check::TestLock, address, round_trip.clone().and_then(|_| test_lock(grant_error))));
+    } else {
+        let probes = primaries.iter().map(|primary| test_primary(client, backend, prefix, primary));
+        findings.extend(join_all(probes.collect::<Vec<_>>()).await);
+    }
     for _ in 1..PINGS {
         let Ok(shortest) = round_trip else { break };
         let pong = backend.connection().ping(STEP_TIMEOUT).await;
         round_trip = pong.map(|pong| pong.round_trip.min(shortest)).map_err(|error| error.cause);
     }
     let latency = round_trip.and_then(|round_trip| latency(round_trip, ttl, timeout));
-    let verdicts = [(Check::Reachable, reachable), (Check::TestLock, test_lock), (Check::Latency, latency)];
-    examination.findings.extend(Finding::all(backend.address(), verdicts));
+    findings.push(Finding::new(Check::Latency, address, latency));
     examination
+}
+
+fn test_lock(error: Option<String>) -> Verdict {
+    error.map_or_else(|| ok("acquired, renewed and released"), |cause| risk_if(true, CANNOT_GRANT, cause))
+}
+
+async fn test_primary(client: &ClientState, backend: &dyn Backend, prefix: Option<&str>, primary: &str) -> Finding {
+    let verdict = match step(async { probe::probe_primary(client, backend, prefix, primary).await.transpose() }).await {
+        Ok(Some(())) => test_lock(None),
+        Ok(None) => Err("no name with this prefix belongs to this primary".to_owned()),
+        Err(error) => test_lock(Some(client.settings.explain(error.cause))),
+    };
+    Finding::new(Check::TestLock, primary, verdict)
+}
+
+fn is_down(findings: &[Finding], server: &str) -> bool {
+    findings.iter().any(|it| it.check == Check::Reachable && it.server == server && it.risk.is_some())
+}
+
+/// Adds the outcome of a URL's ping. The backend may have judged the same server, which keeps one finding.
+fn add_reachable(findings: &mut Vec<Finding>, pinged: Finding) {
+    match findings.iter_mut().find(|it| it.check == Check::Reachable && it.server == pinged.server) {
+        Some(own) if pinged.risk.is_some() => *own = pinged,
+        Some(_) => {}
+        None => findings.push(pinged),
+    }
 }
 
 /// A lease is renewed after a third of its TTL, and a renewal that fails must leave time for another.
@@ -127,6 +165,12 @@ fn merge(mut findings: Vec<Finding>, mut noticed: Vec<Finding>) -> Vec<Finding> 
     noticed.retain(|it| findings.iter().all(|found| found.risk != it.risk));
     findings.retain(|found| found.risk.is_some() || noticed.iter().all(|it| it.check != found.check));
     findings.extend(noticed);
+    // An unusable server refuses subscriptions too, which says nothing about its notifications.
+    for index in 0..findings.len() {
+        if findings[index].check == Check::Fifo && is_down(&findings, &findings[index].server) {
+            (findings[index].risk, findings[index].is_known) = (None, false);
+        }
+    }
     let is_ok = |finding: &Finding| finding.is_known && finding.risk.is_none();
     let not_ok: Vec<_> = findings.iter().filter(|it| !is_ok(it)).map(|it| it.check).collect();
     findings.retain(|it| !is_ok(it) || !not_ok.contains(&it.check));

@@ -12,6 +12,8 @@ use std::time::Duration;
 const TTL: Duration = Duration::from_secs(5);
 /// How many names a probe tries. A busy lock proves nothing, because the server has written nothing.
 const ATTEMPTS: usize = 4;
+/// How many names are hashed to find one on a given primary of a cluster.
+const MAX_CANDIDATES: u32 = 20_000;
 
 /// Probes the `selected` servers with a lock whose name starts with `prefix`. Returns each server's error, if it has one.
 pub(crate) async fn probe(
@@ -34,9 +36,31 @@ pub(crate) async fn probe(
     .await
 }
 
+/// Probes one primary of a cluster. Returns `None` if no name with this `prefix` belongs to it.
+pub(super) async fn probe_primary(
+    client: &ClientState,
+    backend: &dyn Backend,
+    prefix: Option<&str>,
+    primary: &str,
+) -> Option<Result<(), BackendError>> {
+    let find = |first: u32| {
+        let mut locks = (first..first + MAX_CANDIDATES).filter_map(|number| numbered(client, prefix, number).ok());
+        locks.find(|keys| backend.connection().primary_of(&keys.lock).as_deref() == Some(primary))
+    };
+    let locks: Vec<_> = (0..ATTEMPTS).map_while(|attempt| find(number(client, attempt))).collect();
+    if locks.is_empty() { None } else { Some(probe_server(client, backend, &locks).await) }
+}
+
 pub(super) fn test_lock(client: &ClientState, prefix: Option<&str>, attempt: usize) -> Result<keys::Keys> {
-    // Each name leaves a stored fence behind, so only concurrent probes use another than the first.
-    let number = if attempt == 0 { 0 } else { (client.rng.fraction() * 10_000.0) as u32 };
+    numbered(client, prefix, number(client, attempt))
+}
+
+/// Each name leaves a stored fence behind, so only concurrent probes use another than the first.
+fn number(client: &ClientState, attempt: usize) -> u32 {
+    if attempt == 0 { 0 } else { (client.rng.fraction() * 10_000.0) as u32 }
+}
+
+fn numbered(client: &ClientState, prefix: Option<&str>, number: u32) -> Result<keys::Keys> {
     // The default is next to the registrations, which a user that is limited to some names needs too.
     let name = prefix.map_or_else(|| format!("client:{{ping-{number}}}"), |it| format!("{it}quorlock-ping-{number}"));
     keys::for_lock(&name, &client.settings)

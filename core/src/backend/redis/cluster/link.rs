@@ -3,7 +3,7 @@
 use super::redirects::is_slot_unavailable;
 use super::state::Inner;
 use super::table;
-use crate::backend::checks::Examination;
+use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, ok, unusable};
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::interface::Connection;
 use crate::backend::keys::Keys;
@@ -15,6 +15,7 @@ use crate::backend::subscriptions::Subscription;
 use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
+use crate::net::risks::Check;
 use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
 use futures_util::future::{BoxFuture, join_all};
@@ -136,10 +137,26 @@ impl Connection for Cluster {
     /// Examines the nodes that a ping has discovered.
     fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination> {
         let nodes = join_all(self.0.nodes().iter().map(|node| node.server.examine(test_lock)));
+        let primaries = if self.0.table().is_empty() { Vec::new() } else { self.0.nodes() };
+        let pings = join_all(primaries.into_iter().map(|node| async move {
+            let pong = node.server.ping(STEP_TIMEOUT).await;
+            let verdict = pong.map_or_else(|error| unusable(&error.cause), |_| ok("answers"));
+            Finding::new(Check::Reachable, &node.location, verdict)
+        }));
         Box::pin(async move {
-            let findings = nodes.await.into_iter().flat_map(|node| node.findings).collect();
+            let (nodes, mut findings) = tokio::join!(nodes, pings);
+            findings.extend(nodes.into_iter().flat_map(|node| node.findings));
             Examination { findings, ..Examination::default() }
         })
+    }
+
+    fn primaries(&self) -> Vec<String> {
+        let table = self.0.table();
+        table.nodes().iter().filter(|_| !table.is_empty()).map(|node| node.location.to_string()).collect()
+    }
+
+    fn primary_of(&self, key: &str) -> Option<String> {
+        self.0.table().owner(hash_slot(key)).map(|node| node.location.to_string())
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {

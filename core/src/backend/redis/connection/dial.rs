@@ -59,7 +59,7 @@ impl Route {
     }
 
     /// See [`sentinel::examine`]. Returns `None` if the URL has no sentinels.
-    pub(crate) async fn examine_sentinels(&self) -> Option<(Verdict, u32)> {
+    pub(crate) async fn examine_sentinels(&self) -> Option<(Verdict, Option<u32>)> {
         let Location::Sentinel { name, sentinels } = &self.address.location else { return None };
         Some(sentinel::examine(name, self.hosts.connectors(&self.connector, sentinels)).await)
     }

@@ -3,7 +3,8 @@
 use super::age::Age;
 use super::members::{Identity, Members};
 use super::roster::{self, Roster};
-use crate::backend::redis::checks::{EVICTS, Protection};
+use crate::backend::checks::Verdict;
+use crate::backend::redis::checks::{self, EVICTS, Protection};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
@@ -312,7 +313,7 @@ impl RestartGuard {
         // Read the roster often enough to notice a replacement well before other clients trust the new server.
         let interval = self.members.young_period / 4;
         let (mut changes, mut due) = (self.members.changes.subscribe(), Instant::now() + interval);
-        while self.members.uses_rosters() && self.members.was_identified(self.index) {
+        while self.members.uses_rosters() && self.members.writes_rosters && self.members.was_identified(self.index) {
             changes.mark_unchanged();
             if self.members.take_superseded(self.index) {
                 reconnect();
@@ -398,6 +399,14 @@ impl RestartGuard {
     /// The guard protects only a server that it has identified.
     pub(in crate::backend::redis) fn protection(&self, is_identified: bool) -> Protection {
         Protection { is_guarded: self.members.guarded && is_identified, confirm_replicas: self.confirm_replicas }
+    }
+
+    /// Judges the server's roster, and whether the guard keeps the server from granting locks.
+    pub(in crate::backend::redis) fn examine(&self) -> impl Iterator<Item = (Check, Verdict)> {
+        let differs = self.members.uses_rosters().then(|| self.members.roster_differs(self.index));
+        let left = self.young_for().filter(|_| self.members.strict);
+        let members = differs.map(|differs| (Check::Members, checks::members(differs)));
+        members.into_iter().chain(left.map(|left| (Check::TestLock, checks::guarded(left))))
     }
 
     /// How much longer the server is young.

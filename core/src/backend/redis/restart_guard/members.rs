@@ -65,6 +65,8 @@ pub(crate) struct Members {
     pub(super) guarded: bool,
     /// Whether `restart_guard` is explicitly on.
     pub(super) strict: bool,
+    /// Whether this client stores rosters, as well as reading them.
+    pub(super) writes_rosters: bool,
     /// How long a server is young.
     pub(super) young_period: Duration,
     /// Signalled when a server is identified or found to be superseded.
@@ -80,6 +82,7 @@ impl Members {
             count,
             guarded: settings.restart_guard.unwrap_or(count > 1),
             strict: settings.restart_guard == Some(true),
+            writes_rosters: !settings.is_examiner,
             young_period: settings.max_ttl.mul_f64(1.0 + settings.drift) + MARGIN,
             changes: watch::Sender::new(()),
             all: Mutex::new((0..count).map(|_| Member::default()).collect()),
@@ -238,6 +241,14 @@ impl Members {
         }
     }
 
+    /// Whether this server's roster lacks a connected server and has no room for it. `None` if the roster was not read.
+    pub(super) fn roster_differs(&self, index: usize) -> Option<bool> {
+        let all = self.all.locked();
+        let entries = roster_entries(&all, index)?;
+        let unlisted = all.iter().filter_map(Member::run).filter(|run| entries.iter().all(|it| it.run != *run)).count();
+        Some(unlisted > 0 && entries.len() + unlisted > self.count)
+    }
+
     /// Returns the roster to write to this server, or `None` if it is up to date.
     pub(super) fn next_roster(&self, index: usize) -> Option<Roster> {
         let (all, now) = (self.all.locked(), SystemClock.now());
@@ -384,6 +395,15 @@ mod tests {
             let members = client([Some(("a", 1, "a b c")), Some(("d", uptime, "")), None]);
             assert_eq!(votes(&members)[1], Vote::Suspect, "{uptime}");
         }
+    }
+
+    #[test]
+    fn a_roster_differs_if_it_has_no_room_for_a_connected_server() {
+        for (listed, expected) in [("", false), ("a b", false), ("a b d", false), ("a b c d", false), ("a b c", true)] {
+            let members = client([Some(("a", 900, listed)), Some(("b", 900, "")), Some(("d", 900, ""))]);
+            assert_eq!(members.roster_differs(0), Some(expected), "{listed}");
+        }
+        assert_eq!(client([None, None, None]).roster_differs(0), None);
     }
 
     #[test]

@@ -18,8 +18,8 @@ const NOT_UNANIMOUS: Risk = Risk::new(
 
 type Answer = (Location, Result<Report, BackendError>);
 
-/// Asks the sentinels `in_url`, and then those that they announce. Also returns 1 if one of them knows a replica.
-pub(crate) async fn examine(name: &str, in_url: &[Arc<Connector>]) -> (Verdict, u32) {
+/// Asks the sentinels `in_url`, and then those that they announce. Also returns the most replicas that one of them knows.
+pub(crate) async fn examine(name: &str, in_url: &[Arc<Connector>]) -> (Verdict, Option<u32>) {
     let ask = |connector: Arc<Connector>| async move {
         (connector.address.location.clone(), step(Session::new(connector, name).query()).await)
     };
@@ -30,7 +30,7 @@ pub(crate) async fn examine(name: &str, in_url: &[Arc<Connector>]) -> (Verdict, 
         .map(|peer| ask(Arc::new(in_url[0].with_location(peer.location.clone()))))
         .collect();
     answers.extend(join_all(others).await);
-    (judge(name, &answers), reports(&answers).any(|report| report.has_replica).into())
+    (judge(name, &answers), reports(&answers).filter_map(|report| report.replicas).max())
 }
 
 fn reports(answers: &[Answer]) -> impl Iterator<Item = &Report> {
@@ -73,7 +73,7 @@ mod tests {
         let at = |port| Location::Tcp { host: "h".to_owned(), port, tls: false };
         let says = |id: u16, port: Option<u16>, peer_count| {
             let (primary, name) = (port.map(|port| Primary { location: at(port), epoch: None }), Some(id.to_string()));
-            (at(id), Ok(Report { primary, named_for: None, has_replica: false, id: name, peer_count, peers: None }))
+            (at(id), Ok(Report { primary, named_for: None, replicas: None, id: name, peer_count, peers: None }))
         };
         let agrees = |id| says(id, Some(9), Some(1));
         for (answers, expected) in [

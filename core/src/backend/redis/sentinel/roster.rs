@@ -180,7 +180,7 @@ impl Roster {
         let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.connector, connector)) else {
             return;
         };
-        member.answer = Some(answer.and_then(|Report { primary, named_for, has_replica, id, peers, .. }| {
+        member.answer = Some(answer.and_then(|Report { primary, named_for, replicas, id, peers, .. }| {
             // An announced address may lead to another deployment, whose primary has the same name.
             if !member.in_url && id != member.id {
                 return Err(BackendError::refused("it is not the sentinel that the others announce at this address"));
@@ -189,7 +189,7 @@ impl Roster {
             member.grace_ends = named_for.map(|age| Instant::now() + GRACE_PERIOD.saturating_sub(age));
             // The failover may be over before this client has counted. Sentinels never forget a replica, so their number is too high.
             if self.confirmed_at.is_none() {
-                self.replicas = self.replicas.max(has_replica.into());
+                self.replicas = self.replicas.max(replicas.is_some_and(|count| count > 0).into());
             }
             if let Some(peers) = peers {
                 member.peers = peers;

@@ -23,8 +23,8 @@ pub(super) struct Report {
     pub primary: Option<Primary>,
     /// For how long it has named that primary, if it reports that. The sentinel that leads a failover does not, until the failover is over.
     pub named_for: Option<Duration>,
-    /// Whether it knows of a replica, which it could promote.
-    pub has_replica: bool,
+    /// How many replicas it knows, which it could promote, if it reports that.
+    pub replicas: Option<u32>,
     /// Its own ID, if it reports one.
     pub id: Option<String>,
     /// How many other sentinels it knows, if it reports that.
@@ -138,8 +138,8 @@ impl Session {
         let epoch = field(&details, "config-epoch").and_then(|epoch| epoch.parse().ok());
         let named_for = location.as_ref().and_then(|location| self.named_for(location, &details));
         let primary = location.map(|location| Primary { location, epoch });
-        let has_replica = field(&details, "num-slaves").is_some_and(|count| count != "0");
-        Ok(Report { primary, named_for, has_replica, id: open.id.clone(), peer_count, peers })
+        let replicas = field(&details, "num-slaves").map(|count| count.parse().unwrap_or(1));
+        Ok(Report { primary, named_for, replicas, id: open.id.clone(), peer_count, peers })
     }
 
     /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.

@@ -10,7 +10,7 @@ use crate::net::dns::HostResolver;
 use crate::net::risks::{Check, Risk};
 use crate::net::url::Location;
 use crate::runtime::sync::Locked;
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt, OptionFuture, join_all};
 use redis::Value;
 use std::net::{IpAddr, Ipv4Addr};
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ impl Inner {
             },
             self.host(),
         );
-        let ((info, config), (sentinels, known_replicas)) = (settings, sentinels.unzip());
+        let ((info, fsync, minimum), (sentinels, known_replicas)) = (settings, sentinels.unzip());
         if matches!(fifo, Ok((None, _))) && denied.as_ref().is_ok_and(|denied| denied.contains(&"PUBLISH")) {
             fifo = Err("cannot send a test message: PUBLISH is denied".to_owned());
         }
@@ -51,7 +51,7 @@ impl Inner {
         let protection = self.guard.protection(is_identified);
         let persistence = match self.route.address.location {
             Location::Memory(_) => risk_if(true, IN_PROCESS, "the server is inside this process"),
-            _ => checks::persistence(&info, &config, protection),
+            _ => checks::persistence(&info, &fsync, protection),
         };
         // If the server refuses to identify itself, the restart guard has recorded a risk.
         let identified =
@@ -65,7 +65,8 @@ impl Inner {
             (Check::Connections, checks::connections(&info)),
             (Check::Clock, clock),
         ];
-        verdicts.extend(checks::replication(&info, known_replicas.unwrap_or(0), protection));
+        verdicts.extend(checks::replication(&info, &minimum, known_replicas.unwrap_or(Some(0)), protection));
+        verdicts.extend(self.guard.examine());
         verdicts.extend(sentinels.map(|verdict| (Check::Sentinels, verdict)));
         if info.0.is_err_and(|cause| cause == SAME_SERVER) {
             verdicts.push((Check::Independence, risk_if(true, COUNTS_ONCE, "another URL leads to the same server")));
@@ -74,7 +75,7 @@ impl Inner {
     }
 
     /// Returns INFO, and the settings that only CONFIG has. That is often denied, so it is sent only if the settings matter.
-    async fn read_settings(&self) -> (Facts, Facts) {
+    async fn read_settings(&self) -> (Facts, Facts, Facts) {
         let read = async |call: Call| {
             let pair = |name: &Value, value: &Value| Some(format!("{}:{}\n", text(name)?, text(value)?));
             Facts(step(self.run(&call)).await.map_err(|error| error.cause).map(|reply| match &reply.value {
@@ -84,10 +85,15 @@ impl Inner {
             }))
         };
         let info = read(Call::query("INFO", "default")).await;
-        if info.get("aof_enabled") != Ok(1) {
-            return (info, Facts(Ok(String::new())));
-        }
-        (info, read(Call::query("CONFIG", "GET").with("*appendfsync*")).await)
+        let config = |matters: bool, pattern: &'static str| {
+            let reply = matters.then(|| read(Call::query("CONFIG", "GET").with(pattern)));
+            OptionFuture::from(reply).map(|facts| facts.unwrap_or(Facts(Ok(String::new()))))
+        };
+        let (fsync, minimum) = tokio::join!(
+            config(info.get("aof_enabled") == Ok(1), "*appendfsync*"),
+            config(checks::needs_replicas(&info), "min-replicas-*"),
+        );
+        (info, fsync, minimum)
     }
 
     /// Tries the commands that only contended locks need, in forms that change nothing. Returns those that are denied.
