@@ -7,10 +7,10 @@ use crate::schedule::ScheduleArguments;
 use crate::settings::{ServerFlags, may_be_secret};
 use crate::ticks::TicksArguments;
 use crate::time::{count, time, ttl};
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
@@ -58,7 +58,7 @@ const DOCTOR: &str = "Examples:
 
 Each check is ok, a risk, or unknown. It changes no setting, and takes only a test lock.
 
-Exit status: 0 if no risk was found, 1 for a risk that is not accepted, 69 if no lock can be granted, 64 for invalid arguments";
+Exit status: 0 if no risk was found, 1 for a risk that is not accepted (with --strict, also an unknown check), 69 if no lock can be granted, 64 for invalid arguments";
 
 /// Run commands under a distributed lock, and inspect the locks of your programs
 #[derive(Parser)]
@@ -155,11 +155,36 @@ pub(crate) struct PingArguments {
     pub json: bool,
 }
 
+/// Parses the name of a check, which may have spaces around it.
+#[derive(Clone)]
+struct CheckName;
+
+impl TypedValueParser for CheckName {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<String, clap::Error> {
+        let value = value.to_str().map_or(value, |text| OsStr::new(text.trim()));
+        PossibleValuesParser::new(quorlock::bridge::Check::NAMES).parse_ref(command, arg, value)
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(quorlock::bridge::Check::NAMES.iter().map(PossibleValue::from)))
+    }
+}
+
 #[derive(Args)]
 pub(crate) struct DoctorArguments {
     /// Do not fail for the risks of these checks
-    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = PossibleValuesParser::new(quorlock::bridge::Check::NAMES))]
+    #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = CheckName)]
     pub accept: Vec<String>,
+    /// Also fail for checks that are unknown, unless they are accepted
+    #[arg(long)]
+    pub strict: bool,
     /// The shortest TTL that your programs use [default: 30s]
     #[arg(long, value_parser = positive, value_name = "TIME", allow_hyphen_values = true)]
     pub ttl: Option<Duration>,

@@ -25,12 +25,17 @@ enum Status {
 
 pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcome {
     let prefix = arguments.prefix.as_deref();
-    let client = settings.for_test_lock(prefix).client()?;
+    let client = settings.for_test_lock(prefix).examiner()?;
     let (servers, obstacle) = ping::check(&client, prefix, false)?;
+    let has_one_url = servers.len() == 1;
     let probed = servers.into_iter().map(|(server, grant_error, _)| (server, grant_error)).collect();
     let findings = block_on(diagnose(&client, probed, prefix, arguments.ttl, arguments.server_timeout))?;
+    // The ping sees neither the restart guard of a single server, nor the test locks on a cluster's other primaries.
+    let refusal = findings.iter().find(|it| has_one_url && it.check == Check::TestLock && it.risk.is_some());
+    let obstacle = obstacle.or(refusal.map(|it| format!("{} grants no locks: {}", it.server, it.detail)));
+    let is_accepted = |finding: &Finding| arguments.accept.iter().any(|name| name == finding.check.name());
     let status = |finding: &Finding| match finding.risk {
-        Some(_) if arguments.accept.iter().any(|name| name == finding.check.name()) => Status::Accepted,
+        Some(_) if is_accepted(finding) => Status::Accepted,
         Some(_) => Status::Risk,
         None if finding.is_known => Status::Ok,
         None => Status::Unknown,
@@ -44,9 +49,14 @@ pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcom
     if let Some(reason) = obstacle {
         return Err(Failure::new(exit::UNAVAILABLE, reason));
     }
-    let risks = distinct(findings.iter().filter(|(status, _)| *status == Status::Risk).map(|(_, it)| it.check.name()));
-    if !risks.is_empty() {
-        return Err(Failure::new(1, format_args!("fix the risks, or accept them with --accept {}", risks.join(","))));
+    let fails = |status| status == Status::Risk || (arguments.strict && status == Status::Unknown);
+    let failed: Vec<_> = findings.iter().filter(|(status, it)| fails(*status) && !is_accepted(it)).collect();
+    if !failed.is_empty() {
+        let names = arguments.accept.iter().map(String::as_str).chain(failed.iter().map(|(_, it)| it.check.name()));
+        let has_unknown = failed.iter().any(|(status, _)| *status == Status::Unknown);
+        let what = if has_unknown { "risks and unknown checks" } else { "risks" };
+        let names = distinct(names).join(",");
+        return Err(Failure::new(1, format_args!("fix the {what}, or accept them with --accept {names}")));
     }
     printed?;
     Ok(0)
@@ -71,6 +81,7 @@ fn to_json((status, finding): &(Status, &Finding)) -> Value {
 /// Returns one entry for each outcome of each check, however many servers have it.
 fn report(findings: &[(Status, &Finding)]) -> Vec<String> {
     let has_one_server = distinct(findings.iter().map(|(_, it)| &it.server)).len() == 1;
+    let unknown = distinct(findings.iter().filter(|(status, _)| *status == Status::Unknown).map(|(_, it)| it.check));
     // A server that is down would fill the screen with one cause.
     let is_down = |server: &str| {
         findings.iter().any(|(_, it)| it.server == server && it.check == Check::Reachable && it.risk.is_some())
@@ -106,6 +117,11 @@ fn report(findings: &[(Status, &Finding)]) -> Vec<String> {
     if !skipped.is_empty() {
         let servers = shorten(distinct(skipped.iter().map(|(_, it)| it.server.clone())), MAX_LISTED).join(", ");
         lines.extend(format_entry(Status::Unknown, "other checks", &[format!("{servers}: the server is unusable")]));
+    }
+    match unknown.len() {
+        0 => {}
+        1 => lines.push("1 check is unknown".to_owned()),
+        count => lines.push(format!("{count} checks are unknown")),
     }
     lines
 }
