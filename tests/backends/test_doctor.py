@@ -50,6 +50,7 @@ def test_it_ends_if_the_server_hangs_and_nothing_is_ok(start: Start, server: Any
     report = Report(start, can_grant=False)
     assert (report.checks("ok"), report.checks("risk")) == (set(), {"reachable"}), report
     assert report.checks("unknown") == set.union(*EXPECTED[backend]) - {"reachable"}, report
+    assert len({finding["server"] for finding in report.findings}) == 1, report
 
 
 @on_backends("postgresql", "mysql")
@@ -88,9 +89,29 @@ def test_postgresql_is_sound_with_fsync_and_a_synchronous_standby(start: Start, 
 
 
 @pytest.mark.slow
+@on_backends("postgresql")
+def test_a_base_backup_or_a_logical_subscriber_is_no_standby(start: Start, start_server: Launch) -> None:
+    primary = start_server("-c", "wal_level=logical")
+    url, source = ["--url", primary.url], f"host={HOST} port={primary.port} user={USER} password={PASSWORD} dbname=postgres"
+    start(program("pg_basebackup"), "-D", "backup", "--no-sync", "--checkpoint=fast", "--max-rate=32k", "-d", source)
+    eventually(lambda: primary.sql("SELECT count(*) FROM pg_stat_replication") == "2")
+    assert Report(start, *url).status("replication") == "ok"
+    primary.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+    subscriber = [program("pg_recvlogical"), "-d", f"{source} application_name=cdc", "--slot=cdc", "--plugin=test_decoding"]
+    start(*subscriber, "--create-slot", "--start", "--file=changes", "--fsync-interval=1", "--status-interval=1")
+    eventually(lambda: primary.sql("SELECT application_name || state FROM pg_stat_replication") == "cdcstreaming")
+    assert Report(start, *url).status("replication") == "ok"
+    for names in ["cdc", "*"]:
+        primary.sql(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
+        primary.sql("SELECT pg_reload_conf()")
+        eventually(lambda names=names: primary.sql("SHOW synchronous_standby_names") == names)
+        assert "a logical subscriber" in Report(start, *url).risk("replication")
+
+
+@pytest.mark.slow
 @on_backends("mysql")
 def test_mariadb_is_sound_with_flushed_logs_and_a_semisynchronous_replica(start: Start, start_server: Launch) -> None:
-    primary = start_server("--log-bin=log", "--server-id=1", "--innodb-flush-log-at-trx-commit=1")
+    primary = start_server("--log-bin=log", "--server-id=1", "--innodb-flush-log-at-trx-commit=1", "--binlog-ignore-db=unlogged")
     replica = start_server("--server-id=2", "--rpl-semi-sync-slave-enabled")
     url = ["--url", primary.url]
     log, position = primary.sql("SHOW MASTER STATUS").split()[:2]
@@ -107,7 +128,11 @@ def test_mariadb_is_sound_with_flushed_logs_and_a_semisynchronous_replica(start:
     eventually(lambda: all(primary.sql(f"SHOW STATUS LIKE '{name}'").split()[1] == "1" for name in counters))
     assert "after 10000 ms" in Report(start, *url).risk("replication")
     primary.sql("SET GLOBAL rpl_semi_sync_master_timeout = 3600000")
+    assert Report(start, *url).checks("unknown") == {"replication"}
+    primary.sql("GRANT REPLICATION CLIENT ON *.* TO app")
     assert Report(start, *url).checks("ok") == SQL | {"persistence"}
+    primary.sql("CREATE DATABASE unlogged; GRANT ALL ON unlogged.* TO app")
+    assert "leaves out unlogged" in Report(start, "--url", primary.url.replace("/shop", "/unlogged")).risk("replication")
 
 
 @pytest.mark.slow
@@ -137,7 +162,7 @@ def test_mysql_shows_its_replicas_only_with_a_privilege(start: Start, start_serv
 @on_backends("etcd")
 def test_every_etcd_member_must_answer_and_have_a_fixed_version(start: Start, stack: contextlib.ExitStack) -> None:
     etcd = stack.enter_context(contextlib.closing(Etcd35("--bcrypt-cost=4", members=3)))
-    assert Report(start, "--url", etcd.url).checks("ok") == COMMON | {"version"}
+    assert Report(start, "--url", etcd.url).checks("ok") == COMMON | {"version", "members"}
     assert Report(start, "--url", f"etcd://{etcd.hosts[0]}").status("version") == "unknown"
     etcd.kill(follower := (etcd.leader() + 1) % 3)
     report = Report(start, "--url", etcd.url)
@@ -147,6 +172,12 @@ def test_every_etcd_member_must_answer_and_have_a_fixed_version(start: Start, st
     etcd.ctl("auth", "enable")
     report = Report(start, "--url", etcd.url.replace("//", "//app:s3cret@"))
     assert report.checks("ok") >= COMMON and not report.checks("risk") and "s3cret" not in repr(report.program), report
+
+
+@pytest.mark.slow
+@on_backends("etcd")
+def test_the_hosts_of_an_etcd_url_must_form_one_cluster(start: Start, server: Any, start_server: Launch) -> None:
+    assert "2 different clusters" in Report(start, "--url", f"etcd://{server.hosts[0]},{start_server().hosts[0]}").risk("members")
 
 
 @pytest.mark.slow

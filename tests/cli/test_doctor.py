@@ -44,6 +44,53 @@ def test_a_default_server_has_one_risk_which_can_be_accepted(cli: Start) -> None
     assert accepted.out.startswith("accepted persistence") and not accepted.err
 
 
+def test_the_hint_keeps_the_accepted_checks_and_their_names_may_have_spaces(start: Start) -> None:
+    doctor = ["quorlock", "doctor", "--server-timeout=1m", "--accept"]
+    failed = start(*doctor, "fifo").exits(1)
+    assert failed.err.endswith("--accept fifo,persistence\n") and "in redis.conf, or with CONFIG SET and CONFIG REWRITE" in failed.out
+    start(*doctor, "fifo, persistence").exits(0)
+
+
+def test_strict_fails_for_an_unknown_check_unless_it_is_accepted(start: Start, bed: Bed) -> None:
+    doctor = ["quorlock", "doctor", "--server-timeout=1m", "--url", bed.server(*DURABLE, "--rename-command", "CONFIG", "")]
+    assert start(*doctor).exits(0).out.endswith("\n1 check is unknown\n")
+    assert start(*doctor, "--strict").exits(1).err.endswith("--accept persistence\n")
+    start(*doctor, "--strict", "--accept=persistence").exits(0)
+
+
+def test_a_guarded_server_grants_no_locks_and_the_ttl_must_fit_max_ttl(start: Start) -> None:
+    report = Report(start, "--restart-guard=true", "--max-ttl=1h", "--accept=test-lock", can_grant=False)
+    assert "restart guard active" in report.risk("test-lock") and "restart guard active" in report.program.err
+    assert "must not exceed max_ttl" in start("quorlock", "doctor", "--restart-guard=true", "--max-ttl=2s", "--ttl=30s").exits(64).err
+
+
+def test_a_busy_server_is_not_blamed_on_a_pooler(start: Start, bed: Bed, url: str) -> None:
+    bed.cmd(0, "CONFIG", "SET", "lua-time-limit", 1)
+    cli = ["redis-cli", "-p", port(url)]
+    start(*cli, "EVAL", "while true do end", "0")
+    eventually(lambda: "BUSY" in start(*cli, "PING").exits(None).out)
+    try:
+        report = Report(start, can_grant=False)
+    finally:
+        start(*cli, "SCRIPT", "KILL").exits()
+    assert report.checks("risk") == {"reachable"} and "BUSY" in report.program.err, report
+
+
+def test_a_wrong_list_of_servers_is_reported_and_not_stored(start: Start, bed: Bed, url: str) -> None:
+    a, b, c, d = [url, *bed.servers(3)]
+    right, wrong = ["--url", f"{a},{b},{c}"], ["--url", f"{a},{b},{d}"]
+
+    def lists() -> list[Any]:
+        return [connect(server).get("lock:client:servers:3") for server in (a, b, c, d)]
+
+    assert Report(start, *wrong).status("members") == "ok" and lists() == [None] * 4
+    eventually(lambda: start("quorlock", "ping", *right).exits() and all(len((it or "").split()) == 5 for it in lists()[:3]))
+    stored = lists()
+    assert "other servers" in Report(start, *wrong).risk("members")
+    assert lists() == stored
+    assert Report(start, *right).status("members") == "ok"
+
+
 def test_bad_arguments_are_usage_errors_and_the_manual_has_every_check(start: Start) -> None:
     message = start("quorlock", "doctor", "--accept", "evictions").exits(64).err
     assert "'evictions'" in message and "--accept" in message
@@ -98,6 +145,7 @@ def test_the_documented_user_is_enough_and_its_password_is_not_shown(start: Star
     assert limited.checks("risk") == {"persistence"}, limited
     wrong = Report(start, "--url", url.replace("//", "//locks:secret2@"), can_grant=False)
     assert "wrong user or password" in wrong.risk("reachable") and wrong.checks("risk") == {"reachable"} and not wrong.checks("ok"), wrong
+    assert "wrong user or password" in wrong.program.err and "start it" not in wrong.program.out
     assert "secret" not in f"{report.program}{limited.program}{wrong.program}"
 
 
@@ -186,7 +234,7 @@ def test_a_quorum_on_three_addresses_is_sound(start: Start) -> None:
     """The addresses belong to the loopback interface of a network namespace that has no other."""
     isolated = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--net", "--pid", "--fork", "--kill-child"]
     report = Report(lambda *words: start(*isolated, sys.executable, "-c", SEPARATE_HOSTS, *words))
-    assert report.checks("ok") == SINGLE_SERVER_CHECKS | {"independence"}, report
+    assert report.checks("ok") == SINGLE_SERVER_CHECKS | {"independence", "members"}, report
 
 
 def test_a_clock_offset_is_a_risk(start: Start, tmp_path: Path) -> None:
@@ -208,16 +256,41 @@ def test_replicas_need_confirmation_or_the_guard(start: Start, bed: Bed, url: st
     replica, _ = bed.servers(2, "--replicaof", "127.0.0.1", port(url))
     eventually(lambda: bed.cmd(0, "INFO", "replication").count("state=online") == 2)
 
-    def statuses(*flags: str) -> tuple[str | None, ...]:
+    def statuses(*flags: str, ttl: str = "1m") -> tuple[str | None, ...]:
         start("quorlock", "ping", "--wait=1m", *flags).exits()
-        return tuple(map(Report(start, *flags).status, ["replication", "min-replicas", "persistence"]))
+        return tuple(map(Report(start, *flags, f"--ttl={ttl}").status, ["replication", "min-replicas", "persistence"]))
 
     assert statuses() == statuses("--confirm-replicas=1") == ("risk", "risk", "risk")
     assert statuses("--confirm-replicas=2") == ("ok", "ok", "risk")
-    assert statuses("--restart-guard=true", "--max-ttl=3s") == ("ok", "risk", "ok")
+    start("quorlock", "ping", "--wait=1m", "--unguarded", "--max-ttl=3s").exits()
+    assert statuses("--restart-guard=true", "--max-ttl=3s", ttl="3s") == ("ok", "risk", "ok")
     bed.cmd(0, "CONFIG", "SET", "min-replicas-to-write", 1)
     assert statuses() == ("risk", "ok", "risk")
     assert "replica" in Report(start, "--url", replica, can_grant=False).risk("test-lock")
+
+    assert Report(start, *documented_user(bed, url)).status("min-replicas") == "unknown"
+    assert Report(start, *documented_user(bed, url, "+config|get")).status("min-replicas") == "ok"
+    bed.cmd(0, "CONFIG", "SET", "min-replicas-max-lag", 3600)
+    assert "min-replicas-max-lag is 3600" in Report(start).risk("min-replicas")
+    bed.cmd(0, "CONFIG", "SET", "min-replicas-max-lag", 10)
+    bed.server("--replicaof", "127.0.0.1", port(url))
+    eventually(lambda: bed.cmd(0, "INFO", "replication").count("state=online") == 3)
+    assert "is 1 of 3" in Report(start).risk("min-replicas")
+    bed.cmd(0, "CONFIG", "SET", "min-replicas-to-write", 2)
+    assert statuses() == ("risk", "ok", "risk")
+
+
+@pytest.mark.slow
+def test_a_replica_that_is_down_counts_while_a_sentinel_knows_it(start: Start, bed: Bed, url: str) -> None:
+    bed.ask("reset")
+    sentinels = bed.ask("sentinels", 3)
+    sentinel = connect("redis://" + re.findall(r"127.0.0.1:\d+", sentinels)[0])
+    known = sentinel.info()["master0"]
+    extra = connect(bed.server("--replicaof", *known["address"].split(":")))
+    eventually(lambda: sentinel.info()["master0"]["slaves"] == known["slaves"] + 1)
+    extra.shutdown(nosave=True)
+    report = Report(start, "--url", sentinels, f"--confirm-replicas={known['slaves']}")
+    assert f"the number of replicas is {known['slaves'] + 1}" in report.risk("replication")
 
 
 @pytest.mark.slow
@@ -255,5 +328,14 @@ def test_every_primary_of_a_cluster_is_examined(start: Start, bed: Bed, url: str
     bed.cmd(2, "CONFIG", "SET", "maxmemory", "1gb")
     bed.cmd(2, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     assert Report(start, *cluster).risk("eviction") == f"127.0.0.1:{port(bed.ask('url', 2))}: maxmemory-policy is allkeys-lru"
+    assert Report(start, *cluster, "--prefix={one-slot}").status("test-lock") == "unknown"
+    bed.cmd(2, "CONFIG", "SET", "maxmemory-policy", "noeviction")
+    for node in range(3):
+        bed.cmd(node, "CONFIG", "SET", "maxmemory", 1)
+        (full,) = Report(start, *cluster, can_grant=False).risk("test-lock").splitlines()
+        assert full.startswith(f"127.0.0.1:{port(bed.ask('url', node))}: ")
+        bed.cmd(node, "CONFIG", "SET", "maxmemory", 0)
     bed.ask("freeze", 1)
-    assert port(bed.ask("url", 1)) in Report(start, *cluster, can_grant=False).risk("reachable")
+    (frozen,) = Report(start, *cluster, can_grant=False).risk("reachable").splitlines()
+    assert frozen.startswith(f"127.0.0.1:{port(bed.ask('url', 1))}: ")
+    assert len(re.findall("^unknown", start("quorlock", "doctor", *cluster).exits(69).out, re.MULTILINE)) <= 3
