@@ -109,6 +109,20 @@ def test_a_base_backup_or_a_logical_subscriber_is_no_standby(start: Start, start
 
 
 @pytest.mark.slow
+@on_backends("postgresql")
+def test_a_wal_archiver_is_no_standby(start: Start, start_server: Launch) -> None:
+    primary = start_server()
+    source = f"host={HOST} port={primary.port} user={USER} password={PASSWORD} application_name=barman_receive_wal"
+    start(program("pg_receivewal"), "-D", ".", "--synchronous", "-d", source)
+    eventually(lambda: primary.sql("SELECT state FROM pg_stat_replication") == "streaming")
+    assert Report(start, "--url", primary.url).status("replication") == "ok"
+    primary.sql("ALTER SYSTEM SET synchronous_standby_names = '*'")
+    primary.sql("SELECT pg_reload_conf()")
+    eventually(lambda: primary.sql("SHOW synchronous_standby_names") == "*")
+    assert "a WAL archiver" in Report(start, "--url", primary.url).risk("replication")
+
+
+@pytest.mark.slow
 @on_backends("mysql")
 def test_mariadb_is_sound_with_flushed_logs_and_a_semisynchronous_replica(start: Start, start_server: Launch) -> None:
     primary = start_server("--log-bin=log", "--server-id=1", "--innodb-flush-log-at-trx-commit=1", "--binlog-ignore-db=unlogged")

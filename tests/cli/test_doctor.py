@@ -335,6 +335,9 @@ def test_every_primary_of_a_cluster_is_examined(start: Start, bed: Bed, url: str
         (full,) = Report(start, *cluster, can_grant=False).risk("test-lock").splitlines()
         assert full.startswith(f"127.0.0.1:{port(bed.ask('url', node))}: ")
         bed.cmd(node, "CONFIG", "SET", "maxmemory", 0)
+    for node in range(3):
+        bed.cmd(node, "ACL", "SETUSER", "blind", "on", ">secret", "~*", "&*", "+@all", "-cluster|slots")
+    assert Report(start, "--url", cluster[1].replace("//", "//blind:secret@")).status("reachable") == "unknown"
     bed.ask("freeze", 1)
     (frozen,) = Report(start, *cluster, can_grant=False).risk("reachable").splitlines()
     assert frozen.startswith(f"127.0.0.1:{port(bed.ask('url', 1))}: ")

@@ -70,7 +70,8 @@ pub(crate) fn risk_if(is_present: bool, risk: Risk, detail: impl Display) -> Ver
 
 /// The verdict on a server that cannot be used. Starting it helps only if nothing has answered.
 pub(crate) fn unusable(cause: &str) -> Verdict {
-    let is_silent = ["connection refused", "no answer", "not connected", "resolve"].iter().any(|it| cause.contains(it));
+    let signs = ["connection refused", "no answer", "not connected", "resolve", "did not complete the handshake"];
+    let is_silent = signs.iter().any(|it| cause.contains(it));
     risk_if(true, if is_silent && !cause.contains("TLS") { UNREACHABLE } else { UNUSABLE }, cause)
 }
 
@@ -92,6 +93,7 @@ pub(crate) struct Examination {
     pub findings: Vec<Finding>,
     /// For a member of a quorum, the addresses of its host. Empty if they are unknown.
     pub host: Vec<IpAddr>,
+    pub is_cluster_node: bool,
 }
 
 /// A server's settings and counters as lines of `name:value`, or why they could not be read.

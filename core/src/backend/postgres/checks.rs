@@ -3,18 +3,21 @@
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{Check, Risk};
 
-/// A standby that is disconnected may still have a slot. A logical subscriber or a base backup is no standby. `subscribers` are the
-/// receivers that can confirm a commit but cannot be promoted. Only privileged users see a receiver's state, so names are compared.
+/// A standby that is disconnected may still have a slot. A logical subscriber, a WAL archiver or a base backup is no standby.
+/// `subscribers` are the receivers that can confirm a commit but cannot be promoted.
+/// Only privileged users see a receiver's state, so names are compared.
 pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10)) FROM (\
     SELECT name, setting AS value FROM pg_catalog.pg_settings WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names') \
     UNION ALL SELECT 'subscribers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
-        WHERE application_name = 'pg_receivewal' OR pid IN (SELECT active_pid FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical') \
+        WHERE application_name IN ('pg_receivewal', 'barman_receive_wal') OR (state = 'streaming' AND replay_lsn IS NULL) \
+        OR pid IN (SELECT active_pid FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical') \
     UNION ALL SELECT 'receivers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
     UNION ALL SELECT name, value::text FROM (VALUES \
     ('idle_subscribers', (SELECT count(*) FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT active)), \
     ('standbys', (SELECT count(*) FROM pg_catalog.pg_stat_replication r FULL JOIN pg_catalog.pg_replication_slots s ON s.active_pid = r.pid \
         WHERE s.slot_type IS DISTINCT FROM 'logical' AND r.state IS DISTINCT FROM 'backup' \
-        AND r.application_name IS DISTINCT FROM 'pg_basebackup')), \
+        AND (r.application_name IN ('pg_basebackup', 'pg_receivewal', 'barman_receive_wal') \
+            OR (r.state = 'streaming' AND r.replay_lsn IS NULL)) IS NOT TRUE)), \
     ('max_connections', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int), \
     ('sessions', (SELECT sum(numbackends) FROM pg_catalog.pg_stat_database)), \
     ('datconnlimit', (SELECT datconnlimit FROM pg_catalog.pg_database WHERE datname = current_database())), \
@@ -75,7 +78,7 @@ fn replication(facts: &Facts) -> Verdict {
         return risk_if(
             true,
             SUBSCRIBER_CONFIRMS,
-            "a logical subscriber or pg_receivewal can satisfy synchronous_standby_names",
+            "a logical subscriber or a WAL archiver can satisfy synchronous_standby_names",
         );
     }
     let receivers = application_names(facts, "receivers")?;

@@ -76,8 +76,13 @@ pub(super) fn replication(
 ) -> [(Check, Verdict); 2] {
     let Protection { is_guarded, confirm_replicas } = protection;
     let judge = |risk, cover: &dyn Fn(u32) -> Option<Verdict>| -> Verdict {
-        let count = info.get::<u32>("connected_slaves")?.max(known_replicas.unwrap_or(0));
-        let detail = format!("the number of replicas is {count}, and confirm_replicas is {confirm_replicas}");
+        let connected = info.get::<u32>("connected_slaves")?;
+        let count = connected.max(known_replicas.unwrap_or(0));
+        let mut detail = format!("the number of replicas is {count}, and confirm_replicas is {confirm_replicas}");
+        if count > connected {
+            // Sentinels never forget a replica, and waiting for one that is gone would stop all locks.
+            detail += &format!("; {connected} are connected, so first start the others, or run SENTINEL RESET");
+        }
         let verdict = match count {
             0 => ok("there is no replica"),
             _ if count <= confirm_replicas => ok(detail),

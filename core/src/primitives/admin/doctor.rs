@@ -200,6 +200,7 @@ mod tests {
         let member = |host: &str, identified: Verdict| Examination {
             findings: Finding::all("a", [(Check::RestartDetection, identified)]),
             host: host.split_whitespace().map(|ip| ip.parse().unwrap()).collect(),
+            is_cluster_node: false,
         };
         for (own, identified, other, expected) in [
             ("10.0.0.1", ok(""), "10.0.0.2", "ok"),

@@ -143,8 +143,13 @@ impl Connection for Cluster {
             let verdict = pong.map_or_else(|error| unusable(&error.cause), |_| ok("answers"));
             Finding::new(Check::Reachable, &node.location, verdict)
         }));
+        let knows_all = self.0.table().was_read();
         Box::pin(async move {
             let (nodes, mut findings) = tokio::join!(nodes, pings);
+            if !knows_all && nodes.iter().any(|node| node.is_cluster_node) {
+                let unknown = Err("cannot list the cluster's primaries: allow CLUSTER SLOTS".to_owned());
+                findings.push(Finding::new(Check::Reachable, "other primaries", unknown));
+            }
             findings.extend(nodes.into_iter().flat_map(|node| node.findings));
             Examination { findings, ..Examination::default() }
         })

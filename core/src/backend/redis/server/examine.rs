@@ -68,10 +68,11 @@ impl Inner {
         verdicts.extend(checks::replication(&info, &minimum, known_replicas.unwrap_or(Some(0)), protection));
         verdicts.extend(self.guard.examine());
         verdicts.extend(sentinels.map(|verdict| (Check::Sentinels, verdict)));
+        let is_cluster_node = info.get("cluster_enabled") == Ok(1_u8);
         if info.0.is_err_and(|cause| cause == SAME_SERVER) {
             verdicts.push((Check::Independence, risk_if(true, COUNTS_ONCE, "another URL leads to the same server")));
         }
-        Examination { findings: Finding::all(self.address(), verdicts), host }
+        Examination { findings: Finding::all(self.address(), verdicts), host, is_cluster_node }
     }
 
     /// Returns INFO, and the settings that only CONFIG has. That is often denied, so it is sent only if the settings matter.
