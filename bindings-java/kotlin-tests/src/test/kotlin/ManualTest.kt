@@ -14,6 +14,12 @@ class ManualTest {
     }
 
     @Test
+    fun aNarrowerExceptionTypeIsNotAmbiguous() = Client.create("memory://types").use { client ->
+        assertEquals("job", client.lock("job").call<String, Exception> { it.name() })
+        client.lock("job").run<RuntimeException> { assertTrue(it.held()) }
+    }
+
+    @Test
     fun kotlinsOwnRunTakesNoPermit() = Client.create("memory://run").use { client ->
         assertEquals(4, client.semaphore("gpu", 4).run { available() })
     }

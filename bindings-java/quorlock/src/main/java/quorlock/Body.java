@@ -10,7 +10,7 @@ import org.jspecify.annotations.Nullable;
  * @param <E> the checked exception that it may throw, which reaches the caller unchanged
  */
 @FunctionalInterface
-public interface Body<A, T extends @Nullable Object, E extends Throwable> {
+public interface Body<A, T extends @Nullable Object, E extends Exception> {
     /** Does the work. */
     T call(A argument) throws E;
 }

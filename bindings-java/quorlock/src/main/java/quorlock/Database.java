@@ -25,7 +25,7 @@ final class Database {
 
     /** Where a connection comes from: a pool, or the caller. */
     record Source(@Nullable DataSource pool, @Nullable Connection connection) {
-        <T extends @Nullable Object, E extends Throwable> T use(Work<T, E> work) throws SQLException, E {
+        <T extends @Nullable Object, E extends Exception> T use(Work<T, E> work) throws SQLException, E {
             if (pool == null) {
                 return work.run(new Database(Objects.requireNonNull(connection), false));
             }
@@ -35,7 +35,7 @@ final class Database {
         }
     }
 
-    interface Work<T extends @Nullable Object, E extends Throwable> {
+    interface Work<T extends @Nullable Object, E extends Exception> {
         T run(Database database) throws SQLException, E;
     }
 

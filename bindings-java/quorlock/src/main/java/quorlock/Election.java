@@ -13,6 +13,7 @@ import org.jspecify.annotations.Nullable;
  * <p>The leader holds a {@link Lease}, whose fencing token is the term number. A lost lease is a demotion. Releasing the lease resigns,
  * and the next candidate leads immediately. The {@linkplain #label label} identifies the leader to others.
  */
+@SuppressWarnings({"overloads", "FunctionalInterfaceClash"}) // Of two overloads, a lambda always selects the throwing one.
 public final class Election extends LockOptions<Election> {
     private final String name;
     private final @Nullable Duration lockDelay;
@@ -79,7 +80,7 @@ public final class Election extends LockOptions<Election> {
      * @throws ClosedException if the client is closed
      * @throws CancelledException if the thread is interrupted during a campaign
      */
-    public <T extends @Nullable Object, E extends Throwable> T call(Body<Lease, T, E> body) throws E {
+    public <T extends @Nullable Object, E extends Exception> T call(Body<Lease, T, E> body) throws E {
         Errors.notNull("body", body);
         while (true) {
             Lease lease = nextTerm().await();
@@ -90,9 +91,19 @@ public final class Election extends LockOptions<Election> {
         }
     }
 
+    /** Like {@link #call(Body)}, for work that may throw any {@link Throwable}. */
+    public <T extends @Nullable Object, E extends Throwable> T call(ThrowingBody<Lease, T, E> body) throws E {
+        return call((Body<Lease, T, RuntimeException>) body);
+    }
+
     /** Like {@link #call}, for work that returns nothing. */
-    public <E extends Throwable> void run(Task<Lease, E> task) throws E {
+    public <E extends Exception> void run(Task<Lease, E> task) throws E {
         call(Scope.asBody(task));
+    }
+
+    /** Like {@link #run(Task)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> void run(ThrowingTask<Lease, E> task) throws E {
+        run((Task<Lease, RuntimeException>) task);
     }
 
     /**

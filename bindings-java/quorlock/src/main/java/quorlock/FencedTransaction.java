@@ -46,7 +46,7 @@ public final class FencedTransaction {
      * @throws SQLException for an error of the database. If the commit has failed, see {@link #outcome}.
      * @throws E if {@code body} throws it
      */
-    public <T extends @Nullable Object, E extends Throwable> T call(Body<Connection, T, E> body) throws SQLException, E {
+    public <T extends @Nullable Object, E extends Exception> T call(Body<Connection, T, E> body) throws SQLException, E {
         Errors.notNull("body", body);
         outcome = TransactionOutcome.ROLLED_BACK;
         try {
@@ -57,7 +57,7 @@ public final class FencedTransaction {
     }
 
     /** Like {@link #call}, for work that returns nothing. */
-    public <E extends Throwable> void run(Task<Connection, E> task) throws SQLException, E {
+    public <E extends Exception> void run(Task<Connection, E> task) throws SQLException, E {
         call(Scope.asBody(task));
     }
 
@@ -66,7 +66,7 @@ public final class FencedTransaction {
         return Optional.ofNullable(outcome);
     }
 
-    private <T extends @Nullable Object, E extends Throwable> T transact(Database database, Body<Connection, T, E> body)
+    private <T extends @Nullable Object, E extends Exception> T transact(Database database, Body<Connection, T, E> body)
             throws SQLException, E {
         Connection connection = database.connection;
         SqlBlock block = SqlBlock.of(database.dialect);
@@ -105,7 +105,7 @@ public final class FencedTransaction {
     }
 
     /** Returns only if the transaction is still the one that has claimed. */
-    private <T extends @Nullable Object, E extends Throwable> T runBody(Database database, Body<Connection, T, E> body, SqlBlock block)
+    private <T extends @Nullable Object, E extends Exception> T runBody(Database database, Body<Connection, T, E> body, SqlBlock block)
             throws SQLException, E {
         try {
             T value = body.call(database.connection);

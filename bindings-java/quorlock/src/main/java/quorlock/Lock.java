@@ -12,6 +12,7 @@ import org.jspecify.annotations.Nullable;
  * <p>{@link #acquire} returns a {@link Lease}, which holds the lock until you close it. {@link #run} holds the lock while a function runs.
  * A holder that acquires its lock again waits like any other caller, unless it uses {@link #within} or {@link #reentrant}.
  */
+@SuppressWarnings({"overloads", "FunctionalInterfaceClash"}) // Of two overloads, a lambda always selects the throwing one.
 public final class Lock extends LockOptions<Lock> {
     /** The kind of lock, and then its name and whatever else describes it. */
     private final @Nullable Object[] target;
@@ -118,15 +119,25 @@ public final class Lock extends LockOptions<Lock> {
      * @throws E if {@code body} throws it
      * @see #acquire
      */
-    public <T extends @Nullable Object, E extends Throwable> T call(Body<Lease, T, E> body) throws E {
+    public <T extends @Nullable Object, E extends Exception> T call(Body<Lease, T, E> body) throws E {
         Errors.notNull("body", body);
         Lease lease = acquire();
         return Scope.run(lease, body, Scope.<T>release(lease)).get();
     }
 
+    /** Like {@link #call(Body)}, for work that may throw any {@link Throwable}. */
+    public <T extends @Nullable Object, E extends Throwable> T call(ThrowingBody<Lease, T, E> body) throws E {
+        return call((Body<Lease, T, RuntimeException>) body);
+    }
+
     /** Like {@link #call}, for work that returns nothing. */
-    public <E extends Throwable> void run(Task<Lease, E> task) throws E {
+    public <E extends Exception> void run(Task<Lease, E> task) throws E {
         call(Scope.asBody(task));
+    }
+
+    /** Like {@link #run(Task)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> void run(ThrowingTask<Lease, E> task) throws E {
+        run((Task<Lease, RuntimeException>) task);
     }
 
     /**

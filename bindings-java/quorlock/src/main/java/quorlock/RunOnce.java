@@ -13,6 +13,7 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>A caller waits up to {@link #waitTime} for a worker that is running the job, and takes over if that one fails.
  */
+@SuppressWarnings({"overloads", "FunctionalInterfaceClash"}) // Of two overloads, a lambda always selects the throwing one.
 public final class RunOnce extends LockOptions<RunOnce> {
     private final String name;
     private final Policy policy;
@@ -111,7 +112,7 @@ public final class RunOnce extends LockOptions<RunOnce> {
      * @throws LockLostException if the lease ended before the result was stored. The job may run again.
      * @throws E if {@code body} throws it. The job then counts as failed.
      */
-    public <E extends Throwable> Result callBytes(Body<Lease, byte @Nullable [], E> body) throws E {
+    public <E extends Exception> Result callBytes(Body<Lease, byte @Nullable [], E> body) throws E {
         Errors.notNull("body", body);
         Begun begun = begin();
         if (begun instanceof Started started) {
@@ -120,16 +121,31 @@ public final class RunOnce extends LockOptions<RunOnce> {
         return (Result) begun;
     }
 
+    /** Like {@link #callBytes(Body)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> Result callBytes(ThrowingBody<Lease, byte @Nullable [], E> body) throws E {
+        return callBytes((Body<Lease, byte @Nullable [], RuntimeException>) body);
+    }
+
     /** Like {@link #callBytes}, for a job that returns a string, such as JSON. */
     @SuppressWarnings("NullAway") // It does not see that a type argument is nullable.
-    public <E extends Throwable> Result call(Body<Lease, @Nullable String, E> body) throws E {
+    public <E extends Exception> Result call(Body<Lease, @Nullable String, E> body) throws E {
         Errors.notNull("body", body);
         return callBytes(lease -> encode(body.call(lease)));
     }
 
+    /** Like {@link #call(Body)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> Result call(ThrowingBody<Lease, @Nullable String, E> body) throws E {
+        return call((Body<Lease, @Nullable String, RuntimeException>) body);
+    }
+
     /** Like {@link #callBytes}, for a job that returns nothing. */
-    public <E extends Throwable> Result run(Task<Lease, E> task) throws E {
+    public <E extends Exception> Result run(Task<Lease, E> task) throws E {
         return callBytes(Scope.asBody(task));
+    }
+
+    /** Like {@link #run(Task)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> Result run(ThrowingTask<Lease, E> task) throws E {
+        return run((Task<Lease, RuntimeException>) task);
     }
 
     /** The asynchronous form of {@link #call}. See {@link Lock#callAsync} for losses and cancellation. */

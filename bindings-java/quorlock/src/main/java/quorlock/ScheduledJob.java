@@ -14,6 +14,7 @@ import org.jspecify.annotations.Nullable;
  * <p>A tick succeeds at most once, and runs never overlap. If a run fails or crashes, a machine that is waiting for the same tick takes
  * over. Call {@link #run} whenever your scheduler fires.
  */
+@SuppressWarnings({"overloads", "FunctionalInterfaceClash"}) // Of two overloads, a lambda always selects the throwing one.
 public final class ScheduledJob {
     private final Handle client;
     private final String name;
@@ -73,7 +74,7 @@ public final class ScheduledJob {
      * @throws LockLostException if the lease ended before the success was recorded. The tick may run again.
      * @throws ServerRefusedException if the tick is over a minute ahead of the server's clock
      */
-    public <E extends Throwable> Optional<Skip> run(Task<JobRun, E> task) throws E {
+    public <E extends Exception> Optional<Skip> run(Task<JobRun, E> task) throws E {
         Body<JobRun, @Nullable Void, E> body = Scope.asBody(task);
         Begun begun = begin();
         if (begun instanceof JobRun run) {
@@ -81,6 +82,11 @@ public final class ScheduledJob {
             return Optional.empty();
         }
         return Optional.of((Skip) begun);
+    }
+
+    /** Like {@link #run(Task)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> Optional<Skip> run(ThrowingTask<JobRun, E> task) throws E {
+        return run((Task<JobRun, RuntimeException>) task);
     }
 
     /** The asynchronous form of {@link #run}. See {@link Lock#callAsync} for losses and cancellation. */

@@ -39,7 +39,7 @@ final class Scope {
     }
 
     @SuppressWarnings("NullAway") // The callers expect no value.
-    static <A, T extends @Nullable Object, E extends Throwable> Body<A, T, E> asBody(Task<A, E> task) {
+    static <A, T extends @Nullable Object, E extends Exception> Body<A, T, E> asBody(Task<A, E> task) {
         Errors.notNull("task", task);
         return argument -> {
             task.run(argument);
@@ -48,7 +48,7 @@ final class Scope {
     }
 
     /** Runs {@code body} on this thread, which is interrupted if the lease is lost. */
-    static <T extends @Nullable Object, E extends Throwable> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
+    static <T extends @Nullable Object, E extends Exception> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
             throws E {
         T value;
         Block block = new Block(lease);

@@ -7,7 +7,7 @@ package quorlock;
  * @param <E> the checked exception that it may throw, which reaches the caller unchanged
  */
 @FunctionalInterface
-public interface Task<A, E extends Throwable> {
+public interface Task<A, E extends Exception> {
     /** Does the work. */
     void run(A argument) throws E;
 }

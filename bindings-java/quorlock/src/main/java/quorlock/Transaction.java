@@ -93,7 +93,7 @@ public final class Transaction {
      * @throws ServerRefusedException if a queued command has failed. The others may have run: see {@link QuorlockException#outcome}.
      * @throws E if {@code body} throws it. Nothing was written.
      */
-    public <T extends @Nullable Object, E extends Throwable> T call(Body<Attempt, T, E> body) throws E {
+    public <T extends @Nullable Object, E extends Exception> T call(Body<Attempt, T, E> body) throws E {
         Errors.notNull("body", body);
         Handle transaction = create();
         try {
@@ -118,7 +118,7 @@ public final class Transaction {
     }
 
     /** Like {@link #call}, for a body that returns nothing. */
-    public <E extends Throwable> void run(Task<Attempt, E> task) throws E {
+    public <E extends Exception> void run(Task<Attempt, E> task) throws E {
         call(Scope.asBody(task));
     }
 

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.util.List;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
+import quorlock.Body;
 import quorlock.CancelledException;
 import quorlock.Client;
 import quorlock.ClosedException;
@@ -16,6 +17,7 @@ import quorlock.ConflictException;
 import quorlock.DeadlockException;
 import quorlock.InternalException;
 import quorlock.InvalidArgumentException;
+import quorlock.Lease;
 import quorlock.LockBusyException;
 import quorlock.LockLostException;
 import quorlock.LostReason;
@@ -48,6 +50,14 @@ class ApiTest {
     @Test
     void theBaseExceptionHasNoNewDirectSubclass() {
         assertEquals(9, QuorlockException.class.getPermittedSubclasses().length);
+    }
+
+    @Test
+    void aBodyWithAnUnknownExceptionTypeThrowsAtMostException() throws Exception {
+        Body<Lease, String, ?> body = Lease::name;
+        try (Client client = Client.create("memory://wildcard")) {
+            assertEquals("job", client.lock("job").call(body));
+        }
     }
 
     @Test
