@@ -249,7 +249,7 @@ pub fn examiner(urls: Vec<String>, options: ClientOptions) -> Result<Client> {
     ClientHandle::examiner(urls, options).map(|handle| Client { handle })
 }
 
-/// Examines the servers that `client` has just pinged and [probed](probe) with this `prefix`. `ttl` and `timeout` are the TTL and the
+/// Examines the servers that `client` has just pinged and probed with this `prefix`. `ttl` and `timeout` are the TTL and the
 /// `server_timeout` of the programs that use them.
 pub async fn diagnose(
     client: &Client,
