@@ -121,3 +121,12 @@ def spring(*properties, cron="-"):
         return [*command, *server, f"--report.cron={cron}", *properties]
 
     return build
+
+
+def spring_starter(text, folder, start):
+    """Serves the page's controller. The starter reads QUORLOCK_URL."""
+    controller = folder / "Imports.java"
+    packages = ["org.springframework.http", "org.springframework.web.bind.annotation", "quorlock", "quorlock.spring.boot"]
+    controller.write_text("package example;\n" + "".join(f"import {name}.*;\n" for name in packages) + controller.read_text())
+    command = java("example.Starter", "Starter.java", "Store.java", controller.name)(text, folder, start)
+    return [*command, "--server.address=127.0.0.1", "--server.port=$PORT", "--server.tomcat.threads.max=40", f"--quorlock.ttl={TTL}s"]

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from .builds import TTL, c, cronjob, crontab, java, printed, rust, script, spring
+from .builds import TTL, c, cronjob, crontab, java, printed, rust, script, spring, spring_starter
 from .hosts import BullMQ, Celery, Command, Election, Loop, Server, Supervised
 
 
@@ -71,12 +71,13 @@ def worker(page, build, work, **more):
     return Recipe(page, Loop, "report", build, work, **more)
 
 
-def election(build, work, page="reference/elections", **more):
+def election(build, work, page="leader-election", **more):
     return Recipe(page, Election, "scheduler", build, work, **more)
 
 
 CURRENT = "quorlock.current_lease()"
 WRITE_ORDER = "store.write(key, locks.obtain(key).fence())"
+ELECTIONS = "reference/elections"
 NIGHTLY = ("0 3 * * *", "* * * * * *")
 ONE_TICK = ("0 3 * * *", "@yearly")  # Two commands rarely start within the same second.
 EVERY_FIVE_MINUTES = ("*/5 * * * *", "* * * * * *")
@@ -94,6 +95,11 @@ RECIPES = {
         Server, "stock/42", spring("--spring.lifecycle.timeout-per-shutdown-phase=10s"),
         ("store.write(item, lock.fence());", "while (store.write(item, lock.fence())) lock.lease().ensureHeld();"),
         target="/reserve",
+    ),
+    "spring_with_lock": Recipe(
+        "frameworks/spring", Server, "import", spring_starter,
+        ('store.write("import", CurrentLease.get().fence());', 'while (store.write("import", CurrentLease.get().fence())) {}'),
+        target="/import", ready=("Started Starter", 1),
     ),
     "spring_registry": spring_service(
         Server, "orders/42", spring(),
@@ -139,15 +145,16 @@ RECIPES = {
         "java", java("Worker", "Worker.java"), ("System.out.println(lease.fence());", "while (example.Work.step(lease.fence())) {}")
     ),
     "rust_worker": worker("rust", rust("worker.rs"), ('println!("fencing token {}", lease.fence())', "while work::step(lease.fence()).await {}")),
-    "python_election": election(script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)"), page="leader-election"),
+    "python_election": election(script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)")),
     "asyncio_election": election(script("python", "async_leader.py"), ("asyncio.sleep(0.1)", "work.uncancellable_step(term.fence)")),
-    "node_election": election(script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence)"), sigint=True),
+    "node_election": election(script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence)"), ELECTIONS, sigint=True),
     "node_election_signal": election(  # This throws what `fetch` does.
-        script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()")
+        script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()"),
+        ELECTIONS,
     ),
     "c_election": election(c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2),  # The work is its parameter.
     "rust_election": election(
         rust("election_main.rs"), ('println!("fencing token {}", term.fence())', "while work::step(term.fence()).await {}"),
-        changes=[("from_secs(5)", "from_secs(1)")],
+        ELECTIONS, changes=[("from_secs(5)", "from_secs(1)")],
     ),
 }
