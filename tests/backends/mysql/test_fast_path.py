@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from io import BufferedReader
@@ -214,6 +215,37 @@ def test_the_first_waiter_blocks_on_the_handoff_lock(server: MySQL, proxy: Recor
     eventually(lambda: sum("IF(GET_LOCK(" in query for query in proxy.queries) > 1)
     assert not waiter.done() and lease.release()
     assert waiter.result(20).fence > lease.fence
+
+
+class ReleaseGate(RecordingProxy):
+    """Holds back the update of a release until `is_open` is set."""
+
+    def __init__(self, server: MySQL) -> None:
+        self.is_open = threading.Event()
+        super().__init__(server, "")
+
+    def on_request(self, link: Link, message: bytes) -> None:
+        if b"UPDATE quorlock SET token = ''" in message:
+            self.is_open.wait(60)
+        super().on_request(link, message)
+
+
+def test_a_wake_up_that_overtakes_its_release_grants_nothing(
+    server: MySQL, proxy: RecordingProxy, connect: Connect, enqueue: Any, pool: ThreadPoolExecutor, stack: contextlib.ExitStack
+) -> None:
+    gate = stack.enter_context(contextlib.closing(ReleaseGate(server)))
+    first, client = connect().acquire("job"), connect(gate.url, ttl=600, server_timeout=60)
+    # It releases immediately, so it still has its handoff lock.
+    released = pool.submit(lambda: client.acquire("job").release())
+    eventually(lambda: server.waiting(KEY))
+    waiter = enqueue(connect(proxy.url))
+    first.release()
+    eventually(lambda: any("DO RELEASE_LOCK(SHA2(" in query for query in gate.queries))
+    seen = len(proxy.queries)
+    eventually(lambda: len(proxy.queries) > seen + 5)
+    assert not waiter.done() and not released.done()
+    gate.is_open.set()
+    assert released.result(20) and waiter.result(20).release()
 
 
 def test_a_new_holder_leaves_the_queue_and_releases_its_session_locks(server: MySQL, connect: Connect, enqueue: Any, run: Run) -> None:

@@ -15,6 +15,7 @@ use crate::backend::database::{
 };
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::net::risks::Check;
+use futures_util::future::join;
 use sha1_smol::Sha1;
 use std::sync::Arc;
 use std::time::Duration;
@@ -318,9 +319,10 @@ impl DatabaseSession for MySql {
         self.queue.leave(contender.token).await;
         // Clearing the token keeps the lock free even if the server's clock is set back.
         let token = if delay.is_zero() { "''" } else { "token" };
-        let held = self.update(format!("token = {token}, ends = {}", from_now(delay)), holds(contender)).await?;
-        self.queue.hand_off(contender.token).await;
-        Ok(held)
+        let update = self.update(format!("token = {token}, ends = {}", from_now(delay)), holds(contender));
+        // The wake-up does not wait for the update's reply. The waiter's write arrives a round trip later, and waits for the row's lock.
+        // If it overtakes the update, it finds the lock busy, and the waiter's next poll notices the release.
+        join(update, self.queue.hand_off(contender.token)).await.0
     }
 
     async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {

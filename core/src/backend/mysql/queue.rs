@@ -163,7 +163,7 @@ impl Queue {
         }
     }
 
-    /// Wakes the next waiter after a release, if this holder still has its handoff lock.
+    /// Wakes the next waiter for a release, if this holder still has its handoff lock.
     pub(super) async fn hand_off(&self, token: &str) {
         let entry = self.holders.locked().remove(token);
         self.finish(entry).await;
