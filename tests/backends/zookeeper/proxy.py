@@ -7,7 +7,7 @@ import threading
 
 from protocol_proxy import ProtocolProxy
 
-GET_DATA, PING, GET_CHILDREN, MULTI = 4, 11, 12, 14
+GET_DATA, SYNC, PING, GET_CHILDREN, MULTI = 4, 9, 11, 12, 14
 
 
 class ZooKeeperProxy(ProtocolProxy):

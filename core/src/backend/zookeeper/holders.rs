@@ -219,8 +219,8 @@ impl Session {
         }
     }
 
-    pub(super) async fn snapshot(&self, key: &str) -> DbResult<Snapshot> {
-        let mut listing = self.list(key).await?;
+    /// Returns the state of a lock, starting from its current `listing`.
+    pub(super) async fn snapshot(&self, key: &str, mut listing: Listing) -> DbResult<Snapshot> {
         // A leader that is cut off still answers reads for a while, which must not confirm a lease.
         if listing.holders().any(|entry| self.client.registry.contains(&entry.token)) {
             listing = try_join(self.read_clock(), self.list(key)).await?.1;

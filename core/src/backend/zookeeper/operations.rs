@@ -11,7 +11,7 @@ use crate::backend::reply::AcquireReply;
 use crate::net::risks::Check;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,7 +82,14 @@ impl DatabaseSession for Arc<Session> {
     }
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
-        self.snapshot(key).await
+        self.snapshot(key, self.list(key).await?).await
+    }
+
+    /// The locks share one sync, for which a follower has to ask the leader.
+    async fn inspect_all(&self, keys: &[String]) -> DbResult<Vec<Snapshot>> {
+        self.sync();
+        let snapshots = keys.iter().map(|key| async { self.snapshot(key, self.list_after_sync(key).await?).await });
+        try_join_all(snapshots.collect::<Vec<_>>()).await
     }
 
     async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {

@@ -117,6 +117,11 @@ impl Session {
     /// Reads the current contenders of a lock.
     pub(super) fn list<'a>(&'a self, key: &str) -> impl DbFuture<Listing> + use<'a> {
         self.sync();
+        self.list_after_sync(key)
+    }
+
+    /// Like [`Session::list`], as of the caller's [`Session::sync`] or later.
+    pub(super) fn list_after_sync<'a>(&'a self, key: &str) -> impl DbFuture<Listing> + use<'a> {
         let lock = self.layout.lock(key);
         let children = self.children(&lock);
         let last_writer = OptionFuture::from(self.layout.last_writer(key).map(|path| self.get_record(&path, false)));
