@@ -15,9 +15,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 const MAX_MESSAGE: usize = 64 << 20;
+/// The flow control window. With the default of 64 KiB, a listing would wait a round trip for every few hundred keys.
+const WINDOW: u32 = 256 << 10;
 /// `h2` closes the connection when its unread small frames exceed this, and counts up to 256 bytes for each. The default allows about 150
 /// replies, and more than that arrive together after a pause. This is more than the flow control window lets a server send.
-const DATA_FRAME_BUDGET: usize = 256 << 16;
+const DATA_FRAME_BUDGET: usize = 256 * WINDOW as usize;
 /// HTTP/2's client preface and an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
@@ -54,8 +56,9 @@ impl Transport {
         if tls {
             stream = database.encrypt(node, stream, Some("h2")).await?;
         }
-        let handshake = h2::client::Builder::new().data_frame_budget(DATA_FRAME_BUDGET).handshake(stream);
-        let (requests, connection) = handshake.await.map_err(broken)?;
+        let mut builder = h2::client::Builder::new();
+        builder.initial_window_size(WINDOW).initial_connection_window_size(WINDOW).data_frame_budget(DATA_FRAME_BUDGET);
+        let (requests, connection) = builder.handshake(stream).await.map_err(broken)?;
         let driver = database.start(async { _ = connection.await });
         let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.host(node).location);
         let mut transport = Transport { requests, origin, token: Bytes::new(), skipped_login: false };
