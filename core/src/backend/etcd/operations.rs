@@ -1,6 +1,7 @@
 //! Implements [`DatabaseSession`] for etcd.
 
 use super::clock::MemberClock;
+use super::entries::LockEntries;
 use super::grpc::{Grpc, LeaseTime, Txn, TxnResponse, single_key, with_prefix};
 use super::leases::Lease;
 use super::messages::StatusResponse;
@@ -20,6 +21,22 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
+
+/// How many locks one transaction reads. By default, a server allows 128 operations in it.
+const LOCKS_PER_TXN: usize = 32;
+
+impl Etcd {
+    /// Adds the remaining time of each holder, for which etcd has only a request per lease.
+    async fn snapshot(&self, state: LockEntries) -> DbResult<Snapshot> {
+        let waiters = state.waiters.iter().map(|waiter| waiter.token().to_owned()).collect();
+        let holders = state.holders.into_iter().map(|entry| async move {
+            let (fence, label) = entry.fence_and_label();
+            let remaining = self.grpc.lease_time(entry.lease).await?.map_or(Duration::ZERO, LeaseTime::rounded_up);
+            DbResult::Ok(HolderEntry { token: entry.token().to_owned(), fence, remaining, label: label.to_vec() })
+        });
+        Ok(Snapshot { holders: try_join_all(holders).await?, waiters, last_fence: None })
+    }
+}
 
 impl DatabaseSession for Etcd {
     /// Large, because the gRPC proxy forwards keep-alives only twice a second.
@@ -173,14 +190,17 @@ impl DatabaseSession for Etcd {
     }
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
-        let state = self.state(key).await?;
-        let waiters = state.waiters.iter().map(|waiter| waiter.token().to_owned()).collect();
-        let holders = state.holders.into_iter().map(|entry| async move {
-            let (fence, label) = entry.fence_and_label();
-            let remaining = self.grpc.lease_time(entry.lease).await?.map_or(Duration::ZERO, LeaseTime::rounded_up);
-            DbResult::Ok(HolderEntry { token: entry.token().to_owned(), fence, remaining, label: label.to_vec() })
+        self.snapshot(self.state(key).await?).await
+    }
+
+    async fn inspect_all(&self, keys: &[String]) -> DbResult<Vec<Snapshot>> {
+        let states = try_join_all(keys.chunks(LOCKS_PER_TXN).map(|keys| self.states(keys)).collect::<Vec<_>>()).await?;
+        let snapshots = keys.iter().zip(states.into_iter().flatten()).map(|(key, state)| async move {
+            // Only the read of a single lock deletes a holder that is overdue.
+            let may_be_overdue = state.prolonged().next().is_some();
+            if may_be_overdue { self.inspect(key).await } else { self.snapshot(state).await }
         });
-        Ok(Snapshot { holders: try_join_all(holders).await?, waiters, last_fence: None })
+        try_join_all(snapshots.collect::<Vec<_>>()).await
     }
 
     async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {

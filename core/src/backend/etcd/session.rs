@@ -123,6 +123,21 @@ impl Etcd {
         }
     }
 
+    /// Reads the holders and waiters of several locks in one transaction, with two operations for each. The states have no epoch.
+    pub(super) async fn states(&self, keys: &[String]) -> DbResult<Vec<LockEntries>> {
+        let prefixes = |key: &str| [self.path(key, ""), self.expiry_prefix(key)];
+        let ranges = keys.iter().flat_map(|key| prefixes(key));
+        let txn = ranges.fold(Txn::default(), |txn, prefix| txn.read(&with_prefix(&prefix)));
+        let mut response = self.grpc.run(txn).await?;
+        let state = |key: &String| {
+            let prefixes = prefixes(key);
+            let is_own = |entry: &mut Entry| prefixes.iter().any(|prefix| entry.key.starts_with(prefix));
+            let entries = response.entries.extract_if(.., is_own).collect();
+            self.parse_state(key, TxnResponse { entries, ..response })
+        };
+        Ok(keys.iter().map(state).collect())
+    }
+
     pub(super) fn state_ranges(&self, key: &str, revision: Option<u64>) -> [RangeRequest; 4] {
         let (waiters, holders) = (self.waiters(key), self.path(key, "").into()..self.waiter_prefix(key).into());
         let waiters = revision.map_or_else(|| range(&waiters), |revision| latest(&waiters, NEAREST_WAITERS, revision));
