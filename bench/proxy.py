@@ -15,7 +15,7 @@ from typing import IO
 
 HOST = "127.0.0.1"
 LATENCY = 0.001
-"""Seconds that `with_latency` adds to each round trip."""
+"""Seconds that `with_latency` adds to each round trip by default."""
 
 
 class Proxy:
@@ -91,21 +91,21 @@ def receive(connection: socket.socket) -> bytes:
 
 
 @contextlib.contextmanager
-def with_latency(server_port: int) -> Iterator[int]:
-    """Run a proxy that adds `LATENCY` in its own process, and yield its port."""
-    with subprocess.Popen([sys.executable, __file__, str(server_port)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+def with_latency(server_port: int, latency: float = LATENCY) -> Iterator[int]:
+    """Run a proxy that adds `latency` in its own process, and yield its port."""
+    with subprocess.Popen([sys.executable, __file__, str(server_port), str(latency)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         yield int(process.stdout.readline())
 
 
-def delay_replies(server_port: int) -> None:
+def delay_replies(server_port: int, latency: float) -> None:
     """Serve until standard input closes."""
     proxy, closed = Proxy(server_port), False
     print(proxy.port, flush=True)
     while not closed:
-        _, closed = proxy.poll(max(0, proxy.replies[0][0] + LATENCY - time.monotonic()) if proxy.replies else None, sys.stdin)
-        proxy.release(time.monotonic() - LATENCY)
+        _, closed = proxy.poll(max(0, proxy.replies[0][0] + latency - time.monotonic()) if proxy.replies else None, sys.stdin)
+        proxy.release(time.monotonic() - latency)
 
 
 if __name__ == "__main__":
-    delay_replies(int(sys.argv[1]))
+    delay_replies(int(sys.argv[1]), float(sys.argv[2]))

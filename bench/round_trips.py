@@ -1,4 +1,4 @@
-"""Count the sequential round trips of an uncontended acquire and release (a pair) on each backend.
+"""Count the sequential round trips of an uncontended acquire and release (a pair), a handoff and `quorlock status` on each backend.
 
     PYTHONPATH=FOLDER python3 bench/round_trips.py [--trace] [--json] [redis] [postgresql] [mariadb] [etcd] [zookeeper]
 
@@ -8,7 +8,8 @@ each round trip to stderr.
 
 A proxy holds back all replies until every thread of the client and the server sleeps, and then delivers them together. Each delivery is one
 round trip. Concurrent, pipelined and background requests therefore share a round trip, and the count does not depend on the machine's speed.
-The TCP handshake is not counted. The first pair is that of a new process, on a name and a schema that already exist.
+The TCP handshake is not counted. The first pair is that of a new process, on a name and a schema that already exist. A handoff counts from
+the start of a release until the waiter of another client has the lock.
 """
 
 import argparse
@@ -30,12 +31,12 @@ from proxy import HOST, Proxy
 # The round trips that each protocol needs before the first request. Redis and etcd run without a password. PostgreSQL: the TLS request that
 # the server declines, the startup message, and two for SCRAM. MariaDB: the greeting and the authentication. ZooKeeper: the handshake.
 LOGIN = {"redis": 0, "postgresql": 4, "mariadb": 2, "etcd": 0, "zookeeper": 1}
-RUNS, PAIRS = 3, 5
+RUNS, PAIRS, HANDOFFS, LISTED_LOCKS = 3, 5, 12, 300
 IDLE_POLLS = 3
 TIMEOUT = 120
 TESTBED = os.environ.get("QUORLOCK_TESTBED") or Path(__file__).resolve().parents[1] / "target/ci/quorlock-testbed"
 
-CLIENT = """
+PAIR = """
 import sys, quorlock
 client = None
 for line in sys.stdin:
@@ -43,6 +44,46 @@ for line in sys.stdin:
     for name in line.split():
         client.acquire(name).release()
     print(flush=True)
+"""
+HANDOFF = """
+import concurrent.futures, itertools, sys, time, quorlock
+clients, pool = [quorlock.Client(sys.argv[1], server_timeout=10) for _ in range(2)], concurrent.futures.ThreadPoolExecutor(1)
+lease = clients[1].acquire("handoff")
+for client in itertools.cycle(clients):
+    input()
+    waiter = pool.submit(client.acquire, "handoff")
+    while not client.inspect("handoff").waiters:
+        time.sleep(0.002)
+    time.sleep(0.01)
+    print(flush=True)
+    input()
+    waiter.add_done_callback(lambda _: print(flush=True))
+    lease.release()
+    lease = waiter.result()
+"""
+STATUS = """
+import os, sys, tempfile, quorlock.__main__
+input()
+sys.argv[1:] = ["status", "--url", sys.argv[1]]
+stdout, stderr, output = os.dup(1), os.dup(2), tempfile.TemporaryFile()
+for descriptor in (1, 2):
+    os.dup2(output.fileno(), descriptor)
+if quorlock.__main__.main():
+    output.seek(0)
+    os.write(stderr, output.readlines()[-1])
+else:
+    os.write(stdout, b"\\n")
+"""
+HOLDER = """
+import asyncio, sys, quorlock
+async def main():
+    client, names = quorlock.AsyncClient(sys.argv[1], ttl=3600, server_timeout=30), iter(range(int(sys.argv[2])))
+    async def hold():
+        return [await client.acquire(f"orders/{name}") for name in names]
+    leases = await asyncio.gather(*(hold() for _ in range(16)))
+    print(flush=True)
+    await asyncio.to_thread(sys.stdin.read)
+asyncio.run(main())
 """
 
 
@@ -109,51 +150,99 @@ def is_busy(pid: int) -> bool:
         return True  # A thread has just exited.
 
 
-@contextlib.contextmanager
-def new_client(server: Server, trace: bool) -> Iterator[Callable[[list[str]], float]]:
-    """Start a client process. Yield a function that runs one pair per name and returns the round trips per pair."""
+def url_at(server: Server, port: int) -> str:
+    return str(server.url.replace(f"{HOST}:{server.port}", f"{HOST}:{port}"))
 
-    def count(names: list[str]) -> float:
-        assert client.stdin is not None and client.stdout is not None
-        if trace:
-            print("pairs on", *names, file=sys.stderr)
-        print(*names, file=client.stdin, flush=True)
+
+class Client:
+    """A Python process that reaches the server through a proxy. It runs `program` with the URL as its argument."""
+
+    def __init__(self, server: Server, program: str, trace: bool) -> None:
+        self.server, self.trace = server, trace
+        self.proxy = (TracingProxy if trace else Proxy)(server.port)
+        command = [sys.executable, "-B", "-c", program, url_at(server, self.proxy.port)]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def run(self, *words: str, counted: bool = True) -> int:
+        """Send a line, and return the round trips until the process prints one. Unless they are `counted`, no reply is held back."""
+        assert self.process.stdout is not None
+        if self.trace:
+            print("input:", *words, file=sys.stderr)
+        print(*words, file=self.process.stdin, flush=True)
         round_trips, idle_polls, deadline = 0, 0, time.monotonic() + TIMEOUT
         while time.monotonic() < deadline:
-            traffic, finished = proxy.poll(0.001, client.stdout)
+            traffic, finished = self.proxy.poll(0.001, self.process.stdout)
             if finished:
-                if not client.stdout.readline():
+                if not self.process.stdout.readline():
                     raise RuntimeError("the client failed")
-                return round_trips / len(names)
-            if idle_polls >= IDLE_POLLS and not traffic:
-                proxy.release(time.monotonic())
+                return round_trips
+            if (idle_polls >= IDLE_POLLS and not traffic) or (self.proxy.replies and not counted):
+                self.proxy.release(time.monotonic())
                 round_trips += 1
             # A scan of the threads is not atomic, so several in a row must find them asleep.
-            idle = proxy.replies and not traffic and not any(map(is_busy, [client.pid, *server.pids()]))
+            idle = self.proxy.replies and not traffic and not any(map(is_busy, [self.process.pid, *self.server.pids()]))
             idle_polls = idle_polls + 1 if idle else 0
         raise TimeoutError(f"the client did not finish in {TIMEOUT} s")
 
-    with contextlib.closing((TracingProxy if trace else Proxy)(server.port)) as proxy:
-        command = [sys.executable, "-B", "-c", CLIENT, server.url.replace(f"{HOST}:{server.port}", f"{HOST}:{proxy.port}")]
-        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
-            try:
-                yield count
-            finally:
-                client.kill()
+    def close(self) -> None:
+        self.process.kill()
+        self.process.communicate()
+        self.proxy.close()
+
+
+@contextlib.contextmanager
+def holding(server: Server, locks: int) -> Iterator[None]:
+    """Hold this many locks in another process. They are left to expire."""
+    with subprocess.Popen([sys.executable, "-B", "-c", HOLDER, server.url, str(locks)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        try:
+            assert holder.stdout is not None
+            if not holder.stdout.readline():
+                raise RuntimeError("the holder failed")
+            yield
+        finally:
+            holder.kill()
+
+
+def count_pairs(server: Server, trace: bool) -> dict[str, float]:
+    runs = []
+    for run in range(RUNS):
+        with contextlib.closing(Client(server, PAIR, trace and run == 0)) as client:
+            first = client.run("job")
+            client.run("job")
+            same, new = client.run(*["job"] * PAIRS), client.run(*(f"job-{run}-{n}" for n in range(PAIRS)))
+            runs.append({"pair": same / PAIRS, "new name": new / PAIRS, "first pair": first})
+    # Every delivery is counted, so an early one can only raise a count.
+    return {case: min(run[case] for run in runs) for case in runs[0]}
+
+
+def count_handoff(server: Server, trace: bool) -> int:
+    counts = []
+    with contextlib.closing(Client(server, HANDOFF, trace)) as client:
+        for _ in range(HANDOFFS):
+            client.run("queue", counted=False)
+            counts.append(client.run("release"))
+    # The lower quartile, because a waiter's periodic check can fall just after the release, and then needs no wake-up.
+    return sorted(counts)[HANDOFFS // 4]
+
+
+def count_status(server: Server, trace: bool) -> int:
+    counts = []
+    with holding(server, LISTED_LOCKS):
+        for run in range(RUNS):
+            # The command's timeout is fixed, and can expire while the proxy waits for a busy machine.
+            with contextlib.closing(Client(server, STATUS, trace and run == 0)) as client, contextlib.suppress(RuntimeError):
+                counts.append(client.run("status"))
+    if not counts:
+        raise RuntimeError("quorlock status failed in every run")
+    return min(counts)
 
 
 def measure(backend: str, trace: bool) -> dict[str, float]:
-    runs = []
     with contextlib.closing(SERVERS[backend]()) as server:
         # This client creates the schema and loads the scripts.
-        subprocess.run([sys.executable, "-B", "-c", CLIENT, server.url], input=b"job\n", stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT)
-        for run in range(RUNS):
-            with new_client(server, trace and run == 0) as count:
-                first = count(["job"])
-                count(["job"])
-                runs.append({"pair": count(["job"] * PAIRS), "new name": count([f"job-{run}-{n}" for n in range(PAIRS)]), "first pair": first})
-    # Every delivery is counted, so an early one can only raise a count.
-    return {**{case: min(run[case] for run in runs) for case in runs[0]}, "login": LOGIN[backend]}
+        subprocess.run([sys.executable, "-B", "-c", PAIR, server.url], input=b"job\n", stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT)
+        pairs = count_pairs(server, trace)
+        return {**pairs, "login": LOGIN[backend], "handoff": count_handoff(server, trace), "status": count_status(server, trace)}
 
 
 def main() -> None:
@@ -168,7 +257,8 @@ def main() -> None:
     if options.json:
         print(json.dumps(results))
         return
-    print("| round trips | pair | pair on a new name | a new client's first pair | of which login |\n|---|---|---|---|---|")
+    print("| round trips | pair | pair on a new name | a new client's first pair | of which login |", end=" ")
+    print(f"handoff | status of {LISTED_LOCKS} locks |\n|---|---|---|---|---|---|---|")
     for backend, counts in results.items():
         print(f"| {backend} |", *(f"{count:g} |" for count in counts.values()))
 

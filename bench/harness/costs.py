@@ -24,10 +24,11 @@ LIMITS: dict[str, dict[str, int]] = {
     "quorlock-node": {"allocations": 60},
     # Round trips, as counted by round_trips.py.
     "redis": {"pair": 2, "new name": 2, "first pair": 3},
-    "postgresql": {"pair": 2, "new name": 2, "first pair": 7},
-    "mariadb": {"pair": 2, "new name": 2, "first pair": 5},
-    "etcd": {"pair": 2, "new name": 2, "first pair": 3},
-    "zookeeper": {"pair": 2, "new name": 2, "first pair": 6},
+    # The limits of `status` have a margin of 2, because the proxy can deliver a large reply in parts.
+    "postgresql": {"pair": 2, "new name": 2, "first pair": 7, "handoff": 2, "status": 11},
+    "mariadb": {"pair": 2, "new name": 2, "first pair": 5, "handoff": 2, "status": 12},
+    "etcd": {"pair": 2, "new name": 2, "first pair": 3, "handoff": 2, "status": 9},
+    "zookeeper": {"pair": 2, "new name": 2, "first pair": 6, "handoff": 2, "status": 11},
 }
 WAITERS = 100
 PAIRS = 100
