@@ -1,6 +1,6 @@
 """Measure a pair and a handoff on each backend from Python, beside the backend's native lock, on loopback and with 1 ms of latency.
 
-The databases sync to disk, as they do in production.
+Also time `quorlock status` with many locks on etcd and ZooKeeper. The databases sync to disk, as they do in production.
 """
 
 import argparse
@@ -10,13 +10,14 @@ import random
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from statistics import median
 
 from harness.aims import verdict
-from proxy import HOST, with_latency
-from round_trips import SERVERS, Server
+from proxy import with_latency
+from round_trips import SERVERS, Server, holding, url_at
 
 NATIVE = {"PostgreSQL": "pg_advisory_lock", "etcd": "concurrency.Mutex", "MariaDB": "GET_LOCK", "ZooKeeper": "kazoo.Lock"}
 SERVER_OPTIONS = {
@@ -28,6 +29,7 @@ SERVER_OPTIONS = {
 }
 OURS, BEFORE = "quorlock", "quorlock before"
 FIGURES = ("pair", "handoff")
+STATUS_BACKENDS, STATUS_LATENCY, STATUS_RUNS = ("etcd", "ZooKeeper"), 0.02, 3
 
 Figures = dict[str, float]
 # The figures of each round, by backend and lock.
@@ -61,9 +63,8 @@ def measure(servers: dict[str, Server], options: argparse.Namespace, delayed: bo
         workers = {}
         for backend, server in servers.items():
             port = stack.enter_context(with_latency(server.port)) if delayed else server.port
-            url = server.url.replace(f"{HOST}:{server.port}", f"{HOST}:{port}")
-            # Earlier versions have no ZooKeeper backend.
-            if options.before and backend != "ZooKeeper":
+            url = url_at(server, port)
+            if options.before:
                 # -E keeps PYTHONPATH from replacing the earlier package.
                 workers[backend, BEFORE] = stack.enter_context(worker([options.before, "-E"], OURS, url, *sizes))
             for lock in (OURS, NATIVE[backend]) if backend in NATIVE else (OURS,):
@@ -80,11 +81,15 @@ def ratios(rounds: list[Figures], reference: list[Figures]) -> Figures:
     return {figure: median(own[figure] / other[figure] for own, other in zip(rounds, reference, strict=True)) for figure in FIGURES}
 
 
+def print_rows(title: str, rows: list[list[str]]) -> None:
+    print(f"\n### {title}\n")
+    print(*(f"| {' | '.join(row)} |" for row in [rows[0], ["---"] * len(rows[0]), *rows[1:]]), sep="\n", flush=True)
+
+
 def print_table(results: Results, delayed: bool) -> None:
     references = ["Redis", "native", *(["before"] if ("Redis", BEFORE) in results else [])]
     head = ["backend", "lock", *(title for figure in FIGURES for title in (f"{figure} ms", *(f"x {name}" for name in references)))]
-    rows = [head if delayed else [*head, "aim"]]
-    rows.append(["---"] * len(rows[0]))
+    rows = [[*head, "x own pair", "aim"]]
     for (backend, lock), rounds in results.items():
         keys = {"Redis": ("Redis", OURS), "native": (backend, NATIVE.get(backend, "")), "before": (backend, BEFORE if lock == OURS else "")}
         multiples = {name: ratios(rounds, results[key]) for name, key in keys.items() if key in results}
@@ -92,14 +97,39 @@ def print_table(results: Results, delayed: bool) -> None:
         for figure in FIGURES:
             row.append(f"{median(each[figure] for each in rounds) * 1000:.2f}")
             row += [f"{multiples[name][figure]:.2f}" if name in multiples else "-" for name in references]
-        rows.append(row if delayed else [*row, verdict(backend, multiples.get("native", {})) if lock == OURS else ""])
-    print(f"\n### Backends, {'with 1 ms of latency per round trip' if delayed else 'on loopback'}\n")
-    print(*(f"| {' | '.join(row)} |" for row in rows), sep="\n", flush=True)
+        figures = {**multiples.get("native", {}), "own pair": median(each["handoff"] / each["pair"] for each in rounds)}
+        aim = verdict(f"{backend} with latency" if delayed else backend, figures) if lock == OURS else ""
+        rows.append([*row, f"{figures['own pair']:.2f}", aim])
+    print_rows(f"Backends, {'with 1 ms of latency per round trip' if delayed else 'on loopback'}", rows)
+
+
+def time_status(python: list[str], url: str, locks: int) -> float:
+    began = time.perf_counter()
+    done = subprocess.run([*python, "-B", "-m", "quorlock", "status", "--json", "--prefix", "orders/", "--url", url], capture_output=True, text=True)
+    seconds = time.perf_counter() - began
+    if done.returncode or len(json.loads(done.stdout)) != locks:
+        sys.exit(f"quorlock status did not list {locks} locks: {done.stderr}")
+    return seconds
+
+
+def print_status(servers: dict[str, Server], options: argparse.Namespace) -> None:
+    locks, rows = 50 * options.pairs, [["backend", "seconds", *(["seconds before", "x before"] if options.before else []), "aim"]]
+    for backend in (name for name in STATUS_BACKENDS if name in servers):
+        with holding(servers[backend], locks), with_latency(servers[backend].port, STATUS_LATENCY) as port:
+            url = url_at(servers[backend], port)
+            seconds = median(time_status([sys.executable], url, locks) for _ in range(STATUS_RUNS))
+            row = [backend, f"{seconds:.1f}"]
+            if options.before:
+                before = time_status([options.before, "-E"], url, locks)
+                row += [f"{before:.1f}", f"{seconds / before:.2f}"]
+        rows.append([*row, verdict("status", {"seconds": seconds})])
+    if rows[1:]:
+        print_rows(f"`quorlock status` of {locks:,} locks, with {STATUS_LATENCY * 1000:g} ms of latency per round trip", rows)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("pairs", nargs="?", type=int, default=200, help="pairs per round (200)")
+    parser.add_argument("pairs", nargs="?", type=int, default=200, help="pairs per round (200); status lists 50 times as many locks")
     parser.add_argument("--rounds", type=int, default=5, help="rounds (5)")
     parser.add_argument("--before", metavar="PYTHON", help="the Python of an environment with an earlier quorlock, to measure in the same run")
     parser.add_argument("--only", choices=NATIVE, help="measure only this backend, beside Redis")
@@ -113,6 +143,7 @@ def main() -> None:
         servers = {name: stack.enter_context(contextlib.closing(SERVERS[name.lower()](*SERVER_OPTIONS[name]))) for name in names}
         for delayed in (False, True):
             print_table(measure(servers, options, delayed), delayed)
+        print_status(servers, options)
 
 
 if __name__ == "__main__":

@@ -44,6 +44,11 @@ AIMS = {
     "MariaDB": (("handoff", "handoff", AT_MOST, 3),),
     "etcd": (("pair", "pair", AT_MOST, 1), ("handoff", "handoff", AT_MOST, 1)),
     "ZooKeeper": (("pair", "pair", AT_MOST, 1), ("handoff", "handoff", AT_MOST, 1)),
+    # on_stores.py with latency. A handoff as a multiple of the native lock's, or of quorlock's own pair.
+    "etcd with latency": (("handoff x native", "handoff", AT_MOST, 1.3),),
+    "PostgreSQL with latency": (("handoff x own pair", "own pair", AT_MOST, 1),),
+    "MariaDB with latency": (("handoff x own pair", "own pair", AT_MOST, 1),),
+    "status": (("seconds", "seconds", AT_MOST, 5),),
     # crowds.py. Each grant on ZooKeeper lists the whole queue, so its bytes grow.
     "crowds backends": (("bytes per grant", "bytes_x", AT_MOST, 1.25), *SAME_REQUESTS),
     "crowds ZooKeeper": SAME_REQUESTS,
