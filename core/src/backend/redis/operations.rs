@@ -66,7 +66,7 @@ impl Redis {
         (self.setup.settings.claim_window.as_millis(), &self.setup.settings.prefix)
     }
 
-    /// Whether an acquire and a release can omit the arguments that describe this client. Each costs the server 1% of a pair.
+    /// Whether an acquire and a release can omit the arguments that describe this client. They cost the server 7% of a pair.
     fn has_defaults(&self) -> bool {
         !self.in_quorum && self.handoff() == HANDOFF_DEFAULTS
     }
@@ -139,14 +139,12 @@ impl Locks for Redis {
         let [ttl_ms, fence_ttl_ms] = [ttl, ttl + self.setup.settings.keep_fence].map(|ttl| ttl.as_millis() as u64);
         let call = fenced(by_mode(keys, &lua::ACQUIRE, &lua::SHARED_ACQUIRE), keys, handoff_keys(keys));
         let call = call.with((token, ttl_ms, fence_ttl_ms));
-        let mut call = if !self.has_defaults() || proposal_us != 0 {
+        let mut call = if self.has_defaults() && proposal_us == 0 && matches!(if_busy, IfBusy::Return) {
+            call.with(Some(label).filter(|label| !label.is_empty()))
+        } else {
             // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
             let inquire = self.in_quorum;
             call.with((label, enqueue, self.handoff(), inquire, proposal_us, self.link.quorum_time_us()))
-        } else if matches!(if_busy, IfBusy::Return) {
-            call.with(Some(label).filter(|label| !label.is_empty()))
-        } else {
-            call.with((label, enqueue))
         };
         (call.new_lease_ttl, call.background) = (new_lease_ttl, background);
         if new_lease_ttl.is_none() {
