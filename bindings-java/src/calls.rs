@@ -1,18 +1,38 @@
 //! Runs the operations that wait. Each reports exactly one result, even if it is cancelled, so Java always learns of a lease.
 
-use crate::events;
+use crate::args::Args;
 use crate::handles::locked;
 use crate::value::{Value, list};
+use crate::{events, operations};
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, BoxFuture, abortable};
+use jni::EnvUnowned;
+use jni::errors::{Error as JavaError, JniError, ThrowRuntimeExAndDefault};
+use jni::objects::{JByteArray, JClass};
 use quorlock::{Error, ErrorKind, Result, bridge};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::panic::catch_unwind;
 use std::sync::Mutex;
+use std::task::{Poll, Waker};
+use std::time::Duration;
 
 /// An operation that has not started yet.
 pub type Work = BoxFuture<'static, Result<Value>>;
 
 static PENDING: Mutex<BTreeMap<u64, AbortHandle>> = Mutex::new(BTreeMap::new());
+
+/// How long a caller waits for its result in native code, where it does not notice an interrupt.
+const DIRECT_WAIT: Duration = Duration::from_millis(5);
+
+/// The one call whose caller waits in native code.
+static DIRECT: Mutex<Option<Direct>> = Mutex::new(None);
+
+struct Direct {
+    id: u64,
+    result: Option<Result<Value>>,
+    caller: Option<Waker>,
+}
 
 pub fn work<T: Into<Value>>(future: impl Future<Output = Result<T>> + Send + 'static) -> Result<Work> {
     Ok(Box::pin(future.map(|result| result.map(Into::into))))
@@ -29,7 +49,81 @@ pub fn start(id: u64, thread: Option<u64>, work: Work) {
 }
 
 pub fn report(id: u64, result: Result<Value>) {
+    let mut slot = locked(&DIRECT);
+    match slot.as_mut().filter(|direct| direct.id == id) {
+        Some(direct) => {
+            direct.result = Some(result);
+            let caller = direct.caller.take();
+            drop(slot);
+            caller.into_iter().for_each(Waker::wake);
+        }
+        None => {
+            drop(slot);
+            push_result(id, result.into());
+        }
+    }
+}
+
+fn push_result(id: u64, result: Value) {
     events::push(list!["result", id, result]);
+}
+
+/// Starts call `id`, and returns its result if that arrives soon. Otherwise the result becomes an event.
+fn run(id: u64, request: &[u8]) -> Option<Value> {
+    let start = || {
+        let started = catch_unwind(|| operations::invoke(Args::new(Value::decode(request))?));
+        if let Err(error) = started.unwrap_or_else(|_| Err(bridge::panic_error())) {
+            report(id, Err(error));
+        }
+    };
+    if locked(&DIRECT).get_or_insert(Direct { id, result: None, caller: None }).id != id {
+        start();
+        return None;
+    }
+    let ended = poll_fn(|context| match locked(&DIRECT).as_mut().filter(|direct| direct.result.is_none()) {
+        Some(direct) => {
+            direct.caller = Some(context.waker().clone());
+            Poll::Pending
+        }
+        None => Poll::Ready(()),
+    });
+    bridge::block_briefly(DIRECT_WAIT, async {
+        start();
+        ended.await;
+    });
+    let result = Value::from(locked(&DIRECT).take()?.result?);
+    if events::are_handled() {
+        return Some(result);
+    }
+    // A result must not overtake the log events and losses that came before it.
+    push_result(id, result);
+    None
+}
+
+/// Implements `Native.startAndWait`: returns the result of call `id`, or null if it will arrive as an event.
+///
+/// The caller reads its own reply, which saves the switch from the dispatcher's thread.
+#[allow(unsafe_code, reason = "the JVM finds the function by its name")]
+#[unsafe(no_mangle)]
+pub extern "system" fn Java_quorlock_Native_startAndWait<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    id: i64,
+    request: JByteArray<'local>,
+) -> JByteArray<'local> {
+    env.with_env(|env| {
+        let bytes = env.convert_byte_array(&request)?;
+        let Some(result) = run(id as u64, &bytes) else { return Ok(JByteArray::default()) };
+        match env.byte_array_from_slice(&result.encode()) {
+            // The dispatcher retries until the heap has room.
+            Err(JavaError::JniCall(JniError::NoMemory)) => {
+                push_result(id as u64, result);
+                Ok(JByteArray::default())
+            }
+            array => array,
+        }
+    })
+    .resolve::<ThrowRuntimeExAndDefault>()
 }
 
 /// Drops the future of call `id`, which undoes its work, unless it has completed.

@@ -26,6 +26,11 @@ pub fn push(event: Value) {
     QUEUE.push(event.encode());
 }
 
+/// Returns whether Java has handled every event.
+pub fn are_handled() -> bool {
+    QUEUE.read_from(0, 1).is_empty()
+}
+
 /// Drops the events before number `next`, and returns the following ones.
 ///
 /// While it waits for one, this thread reads the servers' replies, which saves a thread switch per call.

@@ -32,7 +32,7 @@ pub use crate::primitives::job_lock::{JobGrant, JobMode};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::primitives::scheduled::{Forgotten, JobProgress, StoredSchedule, TickPreview};
-pub use crate::runtime::block_on::{block_on, wait};
+pub use crate::runtime::block_on::{block_briefly, block_on, wait};
 pub use crate::runtime::completion::{CompletionQueue, Completions, PendingCall, wait_for};
 pub use crate::runtime::event_loop::EventLoop;
 pub use crate::runtime::owner_thread::{begin_exit, end_host_threads, on_host_thread};

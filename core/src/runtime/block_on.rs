@@ -44,7 +44,7 @@ fn block_with_checks<F: Future, E>(
                 blocking.ensure_polled();
                 return Ok(output);
             }
-            if !blocking.sleep_until_woken(&thread, next_check) {
+            if !thread.sleep_until_woken(blocking.driving, next_check, || blocking.has_polled.set(true)) {
                 break;
             }
         }
@@ -53,6 +53,44 @@ fn block_with_checks<F: Future, E>(
         check()?;
         interval = (interval * 2).min(MAX_CHECK_INTERVAL);
     }
+}
+
+/// Polls `future` at least once, and blocks on it for at most `limit`. Meanwhile this thread reads the servers' replies, in place of a
+/// thread that is in [`block_on`] permanently. That saves a thread switch if the future waits for one of them.
+///
+/// Returns `None` if the future has not completed. It gives up immediately if this thread cannot read the replies, or if another thread is
+/// in this function.
+pub fn block_briefly<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
+    let borrowed = drivable_process().and_then(|process| Some(Borrowed(process, process.reactor.begin_borrowing()?)));
+    let (thread, deadline) = (Arc::new(ThreadWaker::default()), Instant::now() + limit);
+    let waker = Waker::from(thread.clone());
+    let mut future = std::pin::pin!(future);
+    loop {
+        *thread.state.locked() = State::Awake;
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            return Some(output);
+        }
+        let &Borrowed(process, poller) = borrowed.as_ref()?;
+        if !thread.sleep_until_woken(Some((process, poller)), deadline, || ()) {
+            return None;
+        }
+    }
+}
+
+/// Returns the sockets to the blocked thread when it is dropped.
+struct Borrowed(&'static Process, &'static Poller);
+
+impl Drop for Borrowed {
+    fn drop(&mut self) {
+        if self.0.is_current_cached() {
+            self.0.reactor.end_borrowing();
+        }
+    }
+}
+
+/// Returns the runtime if this thread may poll its sockets and run its tasks.
+fn drivable_process() -> Option<&'static Process> {
+    Process::existing().filter(|process| process.executor.can_run_on_this_thread() && !executor::in_task())
 }
 
 /// Wakes the blocked thread, with a system call only if it is asleep.
@@ -81,6 +119,33 @@ impl ThreadWaker {
         }
         woken
     }
+
+    /// Sleeps until this thread is woken. Returns false if a signal or the deadline comes first.
+    fn sleep_until_woken(
+        &self,
+        driving: Option<(&'static Process, &'static Poller)>,
+        deadline: Instant,
+        on_poll: impl Fn(),
+    ) -> bool {
+        let poller = driving.map(|(_, poller)| poller);
+        while !self.is_woken_else_set(State::Asleep(poller)) {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let notified = poller.map_or_else(|| self.parker.park(timeout), |poller| poller.wait(timeout));
+            self.is_woken_else_set(State::Awake);
+            if timeout.is_zero() || !notified {
+                return false;
+            }
+            if let Some((process, poller)) = driving {
+                if !process.is_current_cached() {
+                    return false;
+                }
+                poller.reset();
+                process.poll_io();
+                on_poll();
+            }
+        }
+        true
+    }
 }
 
 impl Wake for ThreadWaker {
@@ -103,8 +168,7 @@ struct BlockingGuard {
 
 impl BlockingGuard {
     fn enter() -> BlockingGuard {
-        let process = Process::existing().filter(|p| p.executor.can_run_on_this_thread() && !executor::in_task());
-        let driving = process.and_then(|process| Some((process, process.reactor.begin_blocking()?)));
+        let driving = drivable_process().and_then(|process| Some((process, process.reactor.begin_blocking()?)));
         BlockingGuard { driving, was_blocking: IS_BLOCKING.replace(true), has_polled: Cell::new(false) }
     }
 
@@ -118,28 +182,6 @@ impl BlockingGuard {
             process.poll_io();
         }
     }
-
-    /// Sleeps until `thread` is woken. Returns false if a signal or the deadline comes first.
-    fn sleep_until_woken(&self, thread: &ThreadWaker, deadline: Instant) -> bool {
-        let poller = self.driving.map(|(_, poller)| poller);
-        while !thread.is_woken_else_set(State::Asleep(poller)) {
-            let timeout = deadline.saturating_duration_since(Instant::now());
-            let notified = poller.map_or_else(|| thread.parker.park(timeout), |poller| poller.wait(timeout));
-            thread.is_woken_else_set(State::Awake);
-            if timeout.is_zero() || !notified {
-                return false;
-            }
-            if let Some((process, poller)) = self.driving {
-                if !process.is_current_cached() {
-                    return false;
-                }
-                poller.reset();
-                process.poll_io();
-                self.has_polled.set(true);
-            }
-        }
-        true
-    }
 }
 
 impl Drop for BlockingGuard {
@@ -148,5 +190,26 @@ impl Drop for BlockingGuard {
         if let Some((process, _)) = self.driving.filter(|(process, _)| process.is_current_cached()) {
             process.reactor.end_blocking();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_brief_block_polls_at_least_once_and_ends_at_its_limit() {
+        crate::runtime::process().unwrap();
+        assert_eq!(block_briefly(Duration::ZERO, async { 1 }), Some(1));
+        assert_eq!(block_briefly(Duration::from_millis(5), std::future::pending::<()>()), None);
+    }
+
+    #[test]
+    fn only_one_thread_borrows_the_sockets_at_a_time() {
+        let reactor = crate::runtime::reactor::Reactor::new().unwrap();
+        let has_pollers = reactor.begin_borrowing().is_some();
+        assert!(reactor.begin_borrowing().is_none());
+        reactor.end_borrowing();
+        assert_eq!(reactor.begin_borrowing().is_some(), has_pollers);
     }
 }

@@ -4,6 +4,8 @@
 //! - a thread blocks in a call: it drives until its call ends;
 //! - an event loop has started a call recently: it drives until it goes idle or another loop starts a call.
 //!
+//! A thread that makes one short call can *borrow* the sockets from a blocked thread, which remains the driver.
+//!
 //! An event loop can block, stop or disappear without notice. So the [ticker](super::timeout) polls the sockets too, and takes them back
 //! from a loop that leaves events unhandled. A reply is then late by one tick, at most twice.
 
@@ -12,7 +14,7 @@ use crate::runtime::sys::{Poller, Sockets};
 use futures_util::future::OptionFuture;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 /// How many ticks an event loop remains the driver after its last call.
 const LOOP_IDLE_TICKS: u32 = 20;
@@ -21,8 +23,11 @@ pub(crate) struct Reactor {
     pub sockets: Sockets,
     /// `None` on a platform without pollers.
     runtime_poller: Option<Poller>,
-    /// For a blocked thread. It always watches the sockets, because no other thread waits on it.
+    /// For a blocked thread. It watches the sockets unless they are borrowed, because no other thread waits on it.
     blocking_poller: Option<Poller>,
+    /// For a borrower, and created by the first one. It always watches the sockets.
+    borrower_poller: OnceLock<Option<Poller>>,
+    is_borrowed: AtomicBool,
     driver: Mutex<Driver>,
 }
 
@@ -50,7 +55,9 @@ impl Reactor {
         let sockets = Sockets::new()?;
         let (runtime_poller, blocking_poller) = (sockets.new_poller()?, sockets.new_poller()?);
         runtime_poller.iter().chain(&blocking_poller).for_each(|poller| poller.watch_sockets(true));
-        Ok(Reactor { sockets, runtime_poller, blocking_poller, driver: Mutex::new(Driver::RuntimeThread) })
+        let (borrower_poller, is_borrowed) = Default::default();
+        let driver = Mutex::new(Driver::RuntimeThread);
+        Ok(Reactor { sockets, runtime_poller, blocking_poller, borrower_poller, is_borrowed, driver })
     }
 
     /// Returns the tokio task that calls `poll_io` for socket events while the runtime thread is the driver.
@@ -84,6 +91,24 @@ impl Reactor {
 
     pub(super) fn end_blocking(&self) {
         self.switch(&mut self.driver.locked(), Driver::RuntimeThread);
+    }
+
+    /// Keeps the sockets from waking a blocked thread until [`Reactor::end_borrowing`], and returns the poller on which the caller must
+    /// wait for them instead. Returns `None` if they are borrowed already.
+    pub(super) fn begin_borrowing(&self) -> Option<&Poller> {
+        let new = || self.sockets.new_poller().ok().flatten().inspect(|poller| poller.watch_sockets(true));
+        let poller = self.borrower_poller.get_or_init(new).as_ref()?;
+        if self.is_borrowed.swap(true, Ordering::Acquire) {
+            return None;
+        }
+        self.blocking_poller.iter().for_each(|poller| poller.watch_sockets(false));
+        Some(poller)
+    }
+
+    /// Events that the borrower has left now wake the blocked thread, because its poller is level-triggered.
+    pub(super) fn end_borrowing(&self) {
+        self.blocking_poller.iter().for_each(|poller| poller.watch_sockets(true));
+        self.is_borrowed.store(false, Ordering::Release);
     }
 
     /// Makes an event loop the driver if it is known to be responsive, and else probes it. If this returns true, the ticker must run.

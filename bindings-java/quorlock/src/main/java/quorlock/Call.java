@@ -1,5 +1,8 @@
 package quorlock;
 
+import java.lang.invoke.MethodHandle;
+import java.lang.invoke.MethodHandles;
+import java.lang.invoke.MethodType;
 import java.lang.ref.Reference;
 import java.util.List;
 import java.util.Optional;
@@ -15,6 +18,7 @@ import org.jspecify.annotations.Nullable;
 /** One operation that needs a server. Run it once, by {@link #await} or {@link #start}. */
 final class Call<T extends @Nullable Object> {
     private static final AtomicLong LAST_ID = new AtomicLong();
+    private static final @Nullable MethodHandle IS_VIRTUAL = findIsVirtual();
 
     private final Long id = LAST_ID.incrementAndGet();
     private final String operation;
@@ -65,7 +69,7 @@ final class Call<T extends @Nullable Object> {
         if (cancellable && caller.isInterrupted()) {
             throw CancelledException.interrupted();
         }
-        send(Threads.id(caller), Block.leases(), received -> {
+        send(caller, Block.leases(), received -> {
             result = received;
             LockSupport.unpark(caller);
         });
@@ -135,7 +139,7 @@ final class Call<T extends @Nullable Object> {
         send(null, List.of(), receiver);
     }
 
-    private void send(@Nullable Long thread, List<Long> blocks, Consumer<@Nullable Object> receiver) {
+    private void send(@Nullable Thread caller, List<Long> blocks, Consumer<@Nullable Object> receiver) {
         Consumer<@Nullable Object> keepingArguments = received -> {
             try {
                 receiver.accept(received);
@@ -144,12 +148,40 @@ final class Call<T extends @Nullable Object> {
                 Reference.reachabilityFence(arguments);
             }
         };
+        Long thread = caller == null ? null : Threads.id(caller);
+        Object received = null;
         try {
             Dispatcher.expect(id, keepingArguments);
-            Native.start(id, thread, blocks, operation, arguments);
+            // In native code, a virtual thread would block its carrier.
+            if (caller != null && !isVirtual(caller)) {
+                received = Native.run(id, thread, blocks, operation, arguments);
+            } else {
+                Native.start(id, thread, blocks, operation, arguments);
+            }
         } catch (RuntimeException | Error notStarted) {
             Dispatcher.forget(id);
             throw notStarted;
+        }
+        if (received != null) {
+            result = received;
+            Dispatcher.forget(id);
+        }
+    }
+
+    private static boolean isVirtual(Thread thread) {
+        try {
+            return IS_VIRTUAL != null && (boolean) IS_VIRTUAL.invokeExact(thread);
+        } catch (Throwable noMemory) {
+            // The path for virtual threads is right for every thread.
+            return true;
+        }
+    }
+
+    private static @Nullable MethodHandle findIsVirtual() {
+        try {
+            return MethodHandles.publicLookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));
+        } catch (ReflectiveOperationException beforeJava21) {
+            return null;
         }
     }
 

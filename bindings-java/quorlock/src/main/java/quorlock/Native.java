@@ -14,6 +14,8 @@ final class Native {
 
     private static native byte @Nullable [] invoke(byte[] request);
 
+    private static native byte @Nullable [] startAndWait(long call, byte[] request);
+
     /** Runs an operation that needs no server, and returns fields that are positioned at its value. */
     static Fields call(String operation, @Nullable Object... arguments) {
         return Errors.check(new Fields(send(operation, arguments), null));
@@ -24,6 +26,34 @@ final class Native {
         Object result = send("start", arguments);
         if (!DONE.equals(result)) {
             Errors.check(new Fields(result, null));
+        }
+    }
+
+    /**
+     * Starts a call, and waits a few milliseconds for it in native code. If this throws, the call has not started.
+     *
+     * @return the result, or null if it will arrive as an event
+     */
+    static @Nullable Object run(long call, @Nullable Object... arguments) {
+        if (!loaded) {
+            load();
+        }
+        try {
+            byte[] result = startAndWait(call, Wire.encode(new Object[] {"start", call, arguments}));
+            return result == null ? null : decodeDespiteFullHeap(result);
+        } finally {
+            Reference.reachabilityFence(arguments);
+        }
+    }
+
+    /** The result may have a lease, which would be renewed forever if it were dropped. */
+    private static @Nullable Object decodeDespiteFullHeap(byte[] result) {
+        while (true) {
+            try {
+                return Wire.decode(result);
+            } catch (OutOfMemoryError full) {
+                Threads.pause();
+            }
         }
     }
 
