@@ -4,17 +4,19 @@ Each call has a daemon thread of its own, so one that hangs delays neither other
 a greenlet instead, and a coroutine runs on the program's event loop.
 """
 
-import asyncio
 import functools
 import inspect
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
-from . import _greenlets, _loop, _relay
+from . import _greenlets, _relay, _running
 from ._errors import InvalidArgumentError
 from ._quorlock import CredentialsRequest, next_credentials_request
+
+if TYPE_CHECKING:
+    import asyncio
 
 Credentials: TypeAlias = str | tuple[str | None, str]
 """A password, or a user name and a password."""
@@ -23,7 +25,7 @@ CredentialsFunction: TypeAlias = Callable[[], Credentials | Awaitable[Credential
 
 _THREAD = "quorlock-credentials"
 # An event loop holds its tasks only weakly.
-_tasks: set[asyncio.Task[None]] = set()
+_tasks: "set[asyncio.Task[None]]" = set()
 
 
 class Provider:
@@ -38,7 +40,7 @@ class Provider:
             raise InvalidArgumentError("credentials = async function: needs AsyncClient; Client takes a plain function")
         self._function = function
         self._may_be_async = may_be_async
-        loop = asyncio._get_running_loop()
+        loop = _running.loop()
         self._created_on = weakref.ref(loop) if loop is not None else None
 
     def __call__(self, request: CredentialsRequest) -> None:
@@ -53,6 +55,10 @@ class Provider:
 
     def _await(self, result: Awaitable[Credentials], request: CredentialsRequest) -> None:
         """Await `result` on the loop that created the client, else on one that uses quorlock, else on a new one."""
+        # Only AsyncClient gets here, and it has imported both.
+        import asyncio
+
+        from . import _loop
 
         async def answer() -> None:
             try:

@@ -6,7 +6,6 @@ are closed, as an interpreter beside others can only end without threads. What i
 level was when the last client was made.
 """
 
-import asyncio
 import atexit
 import contextlib
 import functools
@@ -16,10 +15,13 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
-from . import _greenlets, _observer, _relay
+from . import _deferred, _greenlets, _observer, _relay
 from ._quorlock import Client, Mailbox, Queue, begin_ending, in_main_interpreter, release_after_finalization
+
+if TYPE_CHECKING:
+    import asyncio
 
 
 class HasNative(Protocol):
@@ -36,7 +38,7 @@ retired: dict[str, tuple[int, int]] = {}
 retired_rate_limits: dict[int, float] = {}
 """The rate limit counters of garbage-collected clients, by their position in `RateLimitStats`."""
 mailbox: Mailbox | None = None
-woken: dict[int, tuple[asyncio.AbstractEventLoop, Queue]] = {}
+woken: "dict[int, tuple[asyncio.AbstractEventLoop, Queue]]" = {}
 """Event loops that cannot watch a socket, by the key with which their queues wake the mailbox' thread."""
 
 
@@ -137,10 +139,15 @@ def _exit() -> None:
     if _join is not None:
         _join(0.2)
     _relay.catch_up()
+    is_interrupted = isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
+    # A finalizer may still use an open client, and cannot import anything. But these imports call `exec`, after which Python no longer
+    # reports an uncaught Ctrl-C in its exit status.
+    if not is_interrupted and not all(client.closed for client in clients()):
+        _deferred.load_all()
     if in_main_interpreter():
         begin_ending(list(sys._current_frames()))
         # The core is not told of the exit on Windows, nor after an uncaught Ctrl-C, when Python ends by sending itself SIGINT.
-        if sys.platform == "win32" or isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+        if sys.platform == "win32" or is_interrupted:
             release_after_finalization()
     else:
         for client in list(_clients):

@@ -6,7 +6,6 @@ therefore never enters an earlier call's lease.
 ThreadPoolExecutor keeps one context per thread, so its calls are told apart by their work item.
 """
 
-import asyncio
 import contextlib
 import logging
 import sys
@@ -15,7 +14,7 @@ from contextvars import ContextVar
 from types import FrameType
 from typing import TYPE_CHECKING, NamedTuple
 
-from . import _observer, _quorlock
+from . import _observer, _quorlock, _running
 from ._errors import DeadlockError, InternalError, QuorlockError
 from ._thread_context import this_thread
 
@@ -57,8 +56,8 @@ def _caller() -> "list[weakref.ref[object]]":
     # The main greenlet is the thread itself, also before greenlet is imported.
     if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is not None and getcurrent().parent is not None:
         parts.append(getcurrent())
-    if asyncio._get_running_loop() is not None:
-        parts.append(asyncio.current_task())
+    if _running.loop() is not None:
+        parts.append(_running.task())
     if (trio_task := getattr(sys.modules.get("trio.lowlevel"), "current_task", None)) is not None:
         with contextlib.suppress(RuntimeError):
             parts.append(trio_task())

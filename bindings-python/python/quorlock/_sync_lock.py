@@ -1,17 +1,20 @@
 """The blocking locks and leases: `Lock`, `Semaphore`, `RwLock`, `Lease`."""
 
-import asyncio
 import sys
 from contextlib import suppress
 from types import EllipsisType, TracebackType
-from typing import Never, Self
+from typing import TYPE_CHECKING, Never, Self
 
-from . import _blocked_loop, _blocks, _events, _greenlets, _habits, _observer, _quorlock, _reentrant
+from . import _blocked_loop, _blocks, _deferred, _events, _greenlets, _habits, _observer, _quorlock, _reentrant, _running
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
 from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
-from ._info import Holder, holder
 from ._open_blocks import origin
+
+if TYPE_CHECKING:
+    from . import _info
+else:
+    _info = _deferred.Module("_info")
 
 
 def acquire_lease(lock: _quorlock.Lock, reentrant: bool | None) -> "Lease":
@@ -120,7 +123,7 @@ class Semaphore(Lock):
         """
         return self._semaphore.available().wait()
 
-    def holders(self) -> list[Holder]:
+    def holders(self) -> "list[_info.Holder]":
         """Return the current holders of permits.
 
         Raises:
@@ -128,7 +131,7 @@ class Semaphore(Lock):
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
         """
-        return [holder(*row) for row in self._semaphore.holders().wait()]
+        return [_info.holder(*row) for row in self._semaphore.holders().wait()]
 
 
 class RwLock(BaseRwLock):
@@ -218,7 +221,7 @@ class Lease(BaseLease):
         self._native = native
         self._block = None
         _blocks.remember(self)
-        if (loop := asyncio._get_running_loop()) is not None:
+        if (loop := _running.loop()) is not None:
             _blocked_loop.note(self, loop)
 
     def confirm(self) -> None:

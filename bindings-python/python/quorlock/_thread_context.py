@@ -3,10 +3,11 @@
 On free-threaded Python, and with `-X thread_inherit_context=1`, a new thread starts with a copy of its creator's context.
 """
 
-import asyncio
 import sys
 import threading
 from contextvars import Context, ContextVar
+
+from . import _running
 
 THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
 _EMPTY = Context()
@@ -34,7 +35,7 @@ def inherited() -> Context:
     start: Context | None = getattr(threading.current_thread(), "_context", None) if THREADS_INHERIT else None
     if start is None:
         return _EMPTY
-    if asyncio._get_running_loop() is not None:
+    if _running.loop() is not None:
         return start
     # Python has no function that returns the current context, but a change is visible only there.
     token = _probe.set(mark := object())
