@@ -113,3 +113,11 @@ def test_type_checkers_see_the_same_deferred_names() -> None:
     (branch,) = (node for node in ast.parse(Path(quorlock.__file__).read_text()).body if isinstance(node, ast.If))
     declared = {node.module: [alias.name for alias in node.names] for node in branch.body if isinstance(node, ast.ImportFrom)}
     assert declared == vars(quorlock)["_DEFERRED"]
+
+
+def test_the_command_does_not_import_the_python_api() -> None:
+    code = """
+        import sys, _quorlock_command
+        print(_quorlock_command.main(), {"logging", "quorlock._sync"} & sys.modules.keys())
+    """
+    assert output_of(code, "--version").endswith("0 set()")

@@ -5,9 +5,10 @@ import sys
 from ._quorlock import command_line
 
 
-def main() -> int:
+def main(entry_module: str = "quorlock.__main__") -> int:
+    """Run the command. It starts its own child processes through the `main` of `entry_module`."""
     # With -m, a file in the current directory could take the package's place.
-    again = f"import sys; sys.path[:] = {sys.path!r}; from quorlock.__main__ import main; sys.exit(main())"
+    again = f"import sys; sys.path[:] = {sys.path!r}; from {entry_module} import main; sys.exit(main())"
     return command_line(sys.argv[1:], [sys.executable, "-c", again])
 
 
