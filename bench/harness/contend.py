@@ -125,8 +125,7 @@ def per_handover(counted):
     sent = sum(sum(x["sent"].values()) for x in counted)
     setup, looks = (sum(x[k] for x in counted) for k in ("setup", "looks"))
     inner = sum(sum(x["inner"].values()) for x in counted)
-    return {"sent_per_handover": (sent - setup - looks) / n, "inner_per_handover": inner / n, "setup": setup, "looks": looks,
-            "inner_rounded": round(inner / n)}  # The aim ignores the fraction that the first holder's release adds.
+    return {"sent_per_handover": (sent - setup - looks) / n, "inner_per_handover": inner / n, "setup": setup, "looks": looks}
 
 
 def ratio(runs, floor, k):

@@ -22,6 +22,8 @@ LIMITS: dict[str, dict[str, int]] = {
     "quorlock-py": {"allocations": 43},
     "quorlock-py-async": {"allocations": 45},
     "quorlock-node": {"allocations": 60},
+    # What a blocking Python program has imported when it holds its first lock, beyond the bare interpreter.
+    "imports": {"modules": 75, "asyncio": 0},
     # Round trips, as counted by round_trips.py.
     "redis": {"pair": 2, "new name": 2, "first pair": 3},
     # The limits of `status` have a margin of 2, because the proxy can deliver a large reply in parts.
@@ -81,6 +83,16 @@ def round_trips() -> None:
         save("quorlock-py", f"round_trips.{backend}", {**counts, "errors": violations(counts, LIMITS[backend])})
 
 
+def imports() -> None:
+    program = (
+        "import sys; bare = set(sys.modules); import quorlock\n"
+        "with quorlock.Client(sys.argv[1]).lock('costs'): print(*sys.modules.keys() - bare)"
+    )
+    modules = subprocess.check_output([f"{A.cache}/env/ours-py/bin/python", "-c", program, f"redis://127.0.0.1:{S[0].port}"], text=True).split()
+    counts: dict[str, float] = {"modules": len(modules), "asyncio": modules.count("asyncio")}
+    save("quorlock-py", "imports", {**counts, "errors": violations(counts, LIMITS["imports"])})
+
+
 def small_crowds() -> None:
     command = [f"{A.cache}/env/ours-py/bin/python", "-B", f"{BENCH}/crowds.py", "--small", "backends", "order", "locks", "restart"]
     failed = subprocess.run(command).returncode
@@ -101,6 +113,7 @@ def costs() -> None:
         save(peer, "costs", {**least, "errors": violations(least, LIMITS["every worker"] | LIMITS[peer])})
     # Round trips are a property of the core, so one language is enough.
     if "quorlock-py" in PEERS:
+        imports()
         round_trips()
         # `make bench` runs them at full size instead.
         if A.quick:

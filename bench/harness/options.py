@@ -79,7 +79,8 @@ def earlier_peers(chosen: dict) -> dict:
     cache, earlier = os.path.abspath(A.before), {}
     for name, peer in chosen.items():
         if peer.get("ours") and set(peer["tests"]) & set(TESTS):
-            program = peer["run"][0].format(CACHE=cache) if "{CACHE}" in peer["run"][0] else os.path.join(cache, "env", peer["needs"])
+            first = (peer.get("run") or peer["startup"])[0]
+            program = first.format(CACHE=cache) if "{CACHE}" in first else os.path.join(cache, "env", peer["needs"])
             if not os.path.exists(program):
                 sys.exit(f"--before: {program} does not exist; run the benchmark for {name} in that checkout first")
             tests = [test for test in peer["tests"] if test not in ("costs", "atomic", "many-leases")]

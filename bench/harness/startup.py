@@ -16,6 +16,9 @@ from .worker import launch_settings
 
 RUNS_PER_ROUND = 4
 TIMEOUT_S = 30
+# The bare interpreter that a peer's program runs on.
+INTERPRETERS = {"quorlock-py": "floor-py", "quorlock-cli-wheel": "floor-py", "redis-py": "floor-py",
+                "quorlock-node": "floor-node", "redlock5": "floor-node"}
 
 
 def run(peer: str) -> dict[str, float | str]:
@@ -44,4 +47,6 @@ def startup() -> None:
             with measured():
                 runs[peer].append(run(peer))
     for peer, own in runs.items():
-        save(peer, "startup", {"runs": own, **{figure: med([each.get(figure) for each in own]) for figure in ("held_ms", "exit_ms")}})
+        figures = {figure: med([each.get(figure) for each in own]) for figure in ("held_ms", "exit_ms")}
+        bare = med([each.get("held_ms") for each in runs.get(INTERPRETERS.get(peer.removesuffix("-before"), ""), [])])
+        save(peer, "startup", {"runs": own, **figures, "interpreter_x": figures["held_ms"] / bare if figures["held_ms"] and bare else None})

@@ -41,10 +41,10 @@ def m1(results):
     yield from tab(
         "Uncontended acquire+release, one server",
         "peer | p50 us | x baseline | cores awake: p50 us | x baseline | p99 us | pairs/s | client CPU us/pair | x baseline | server us/pair | x baseline"
-        " | 64 tasks: pairs/s | x baseline | 64: CPU us/pair | p50 x C | x redlock | x one thread | aim",
+        " | 64 tasks: pairs/s | x baseline | x bare client | x redlock | 64: CPU us/pair | p50 x C | x redlock | x one thread | aim",
         [[p, fmt(d["p50"]), fmt(d["p50_x"], 2), fmt(d.get("awake_p50")), fmt(d.get("awake_x"), 2), fmt(d["p99"]), fmt(d["pairs_s"]),
           fmt(d["cpu_us"]), fmt(d["cpu_x"], 1), fmt(d["srv_us"], 1), fmt(d.get("srv_x"), 1),
-          fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), fmt(d.get("c_x"), 2),
+          fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d.get("bare_x"), 2), fmt(d.get("c64_redlock_x"), 2), fmt(d["c64_cpu_us"]), fmt(d.get("c_x"), 2),
           fmt(d.get("redlock_x"), 2), fmt(d.get("default_x"), 2),
           aim(p, "M1", d)[1] if all(d.get(ratio) for ratio in ("p50_x", *references(p))) else ""] for _, p, d in found])
 
@@ -217,6 +217,8 @@ def costs(results):
     counted = ("commands", "arguments", "in scripts", "thread switches", "allocations", "commands per handoff", "in scripts per handoff")
     yield from tab("Operation counts on Redis, per pair unless noted", " | ".join(("peer", *counted)),
                    [[p, *(fmt(d.get(what), 1) for what in counted)] for p, _, d in found(results, "costs")])
+    yield from tab("Modules that Python has imported when it holds its first lock", "beyond the bare interpreter | asyncio",
+                   [[fmt(d["modules"]), fmt(bool(d["asyncio"]))] for _, _, d in found(results, "imports")])
     yield from tab(
         "Round trips", "backend | pair | pair on a new name | a new client's first pair | of which login | aim",
         [[backend, *(fmt(d[case], 1) for case in ("pair", "new name", "first pair", "login")),
@@ -225,8 +227,9 @@ def costs(results):
 
 def before_and_after(results: dict) -> list[str]:
     compared = {
-        "M1": {"p50_x": "pair p50 x baseline", "c_x": "pair p50 x C", "c64_x": "64 tasks x baseline", "srv_x": "server x baseline"},
-        "startup": {"held_ms": "ms until it holds the lock"},
+        "M1": {"p50_x": "pair p50 x baseline", "c_x": "pair p50 x C", "c64_x": "64 tasks x baseline", "bare_x": "64 tasks x bare client",
+               "srv_x": "server x baseline"},
+        "startup": {"held_ms": "ms until it holds the lock", "exit_ms": "ms until it has exited"},
         "M2drain": {"handovers_s": "handoffs/s", "handovers_s_x": "handoffs/s x baseline", "inner_per_handover": "in scripts per handoff"},
         "java": {"pair_us": "pair p50 us", "handoff_us": "handoff p50 us", "queue_handoff_us": "handoff p50 us, 100 waiters"},
         "M2one": {"gap_p50": "handoff p50 us"},
@@ -252,8 +255,9 @@ def failed_runs(runs: list[dict]) -> str:
 
 
 def startup(results: dict) -> list[str]:
-    return tab("From the start of a process, ms", "peer | until it holds the lock | until it has exited | errors",
-               [[p, fmt(d["held_ms"], 1), fmt(d["exit_ms"], 1), failed_runs(d["runs"])] for p, _, d in found(results, "startup")])
+    return tab("From the start of a process, ms", "peer | until it holds the lock | x the bare interpreter | until it has exited | errors | aim",
+               [[p, fmt(d["held_ms"], 1), fmt(d.get("interpreter_x"), 2), fmt(d["exit_ms"], 1), failed_runs(d["runs"]), aim(p, "startup", d)[1]]
+                for p, _, d in found(results, "startup")])
 
 
 def many_leases(results: dict) -> list[str]:

@@ -5,7 +5,7 @@ import random
 import subprocess
 from collections.abc import Callable
 
-from . import commands
+from . import bare_client, commands
 from .machine import awake, log, measured, med, pct
 from .options import PEERS, SHORT, TTL, A
 from .results import save
@@ -14,7 +14,7 @@ from .time_limit import until_time_limit
 from .worker import Hung, Worker, workers
 
 BURSTS = 1 if A.quick else 10
-FIGURES = ("p50", "awake_p50", "p99", "pairs_s", "cpu_us", "srv_us", "c64_pairs_s", "c64_cpu_us", "c64_p99")
+FIGURES = ("p50", "awake_p50", "p99", "pairs_s", "cpu_us", "srv_us", "c64_pairs_s", "c64_cpu_us", "c64_p99", "bare_pairs_s", "bare_x")
 # The multiples of the baseline, and the figure of each.
 RATIOS = {"p50_x": "p50", "c64_x": "c64_pairs_s", "cpu_x": "cpu_us", "awake_x": "awake_p50", "srv_x": "srv_us"}
 
@@ -40,13 +40,14 @@ def outer_share(w, srv):
     return {c: n / (n + seen["inner"].get(c, 0)) for c, n in seen["sent"].items()}
 
 
-def references(peer: str) -> dict[str, str]:
-    """Return the peers that this one is compared with, apart from the baseline, by the key of the ratio."""
+def references(peer: str) -> dict[str, tuple[str, str]]:
+    """Return the peers that this one is compared with, apart from the baseline, each with the figure, by the key of the ratio."""
     if peer.startswith("quorlock-py"):
-        return {"c_x": "quorlock-c-before" if peer.endswith("-before") else "quorlock-c"}
+        in_c = {"c_x": ("quorlock-c-before" if peer.endswith("-before") else "quorlock-c", "p50_x")}
+        return in_c | ({"c64_before_x": ("quorlock-py-before", "c64_x")} if peer == "quorlock-py" else {})
     if peer.startswith("threads-"):
-        return {"default_x": peer.replace("threads-", "quorlock-")}
-    return {"redlock_x": "redlock5"} if peer.startswith("quorlock-node") else {}
+        return {"default_x": (peer.replace("threads-", "quorlock-"), "p50_x")}
+    return {"redlock_x": ("redlock5", "p50_x"), "c64_redlock_x": ("redlock5", "c64_x")} if peer.startswith("quorlock-node") else {}
 
 
 def alone(w: Worker, share: dict[str, float]) -> dict:
@@ -66,10 +67,15 @@ def alone_on_awake_cores(w: Worker, share: dict[str, float]) -> dict:
 
 
 def together(w: Worker, _: dict[str, float]) -> dict:
-    b = w.ask(cmd="pairs", n=64 * max(10, A.pairs // 64), tasks=64, key="m1c", ttl_ms=TTL, max_ms=4000)
+    repeats = max(10, A.pairs // 64)
+    b = w.ask(cmd="pairs", n=64 * repeats, tasks=64, key="m1c", ttl_ms=TTL, max_ms=4000)
     n = len(b["lat_us"])
-    return {"c64_pairs_s": n / b["wall_us"] * 1e6, "c64_cpu_us": b["cpu_us"] / max(1, n), "c64_p99": pct(b["lat_us"], 99),
-            "errors": b["errors"][:3]}
+    figures = {"c64_pairs_s": n / b["wall_us"] * 1e6, "c64_cpu_us": b["cpu_us"] / max(1, n), "c64_p99": pct(b["lat_us"], 99),
+               "errors": b["errors"][:3]}
+    if w.peer.startswith("quorlock-rust"):
+        bare = bare_client.pairs_per_second(S[0], bare_client.record(w, S[0], 64), repeats)
+        figures |= {"bare_pairs_s": bare, "bare_x": figures["c64_pairs_s"] / bare}
+    return figures
 
 
 def run_round(names: list[str], runs: dict[str, list[dict]]) -> None:
@@ -123,8 +129,8 @@ def m1():
     medians = {peer: {k: med([x.get(k) for x in runs]) for k in (*FIGURES, *RATIOS)} for peer, runs in acc.items()}
     for peer, runs in acc.items():
         d = {"runs": runs, "info": next((x["info"] for x in runs if "info" in x), None), **medians[peer]}
-        for k, other in references(peer).items():
-            d[k] = d["p50_x"] / theirs if d["p50_x"] and (theirs := medians.get(other, {}).get("p50_x")) else None
+        for k, (other, figure) in references(peer).items():
+            d[k] = d[figure] / theirs if d[figure] and (theirs := medians.get(other, {}).get(figure)) else None
         save(peer, "M1", d)
         if errors := [x["error"] for x in runs if "error" in x]:
             save(peer, "M1note", {"errors": errors})
