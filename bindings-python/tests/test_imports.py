@@ -84,6 +84,21 @@ def test_a_finalizer_can_be_the_first_to_use_a_feature(url: str) -> None:
     assert output_of(code, url) == "0 1"
 
 
+def test_a_finalizer_can_read_the_statistics_of_a_closed_client(url: str) -> None:
+    code = """
+        import os, sys, quorlock
+
+        class Report:
+            def __del__(self, write=os.write):
+                write(1, b"%d" % self.client.stats().acquired)
+
+        report = Report()
+        with quorlock.Client(sys.argv[1]) as report.client, report.client.lock("a"):
+            pass
+    """
+    assert output_of(code, url) == "1"
+
+
 def test_a_forked_child_has_nothing_left_to_import() -> None:
     code = """
         import os, sys, quorlock

@@ -140,9 +140,9 @@ def _exit() -> None:
         _join(0.2)
     _relay.catch_up()
     is_interrupted = isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
-    # A finalizer may still use an open client, and cannot import anything. But these imports call `exec`, after which Python no longer
-    # reports an uncaught Ctrl-C in its exit status.
-    if not is_interrupted and not all(client.closed for client in clients()):
+    # A finalizer may still use a client, and cannot import anything. But these imports call `exec`, after which Python no longer reports
+    # an uncaught Ctrl-C in its exit status.
+    if not is_interrupted and clients():
         _deferred.load_all()
     if in_main_interpreter():
         begin_ending(list(sys._current_frames()))
