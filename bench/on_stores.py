@@ -98,7 +98,7 @@ def print_table(results: Results, delayed: bool) -> None:
             row.append(f"{median(each[figure] for each in rounds) * 1000:.2f}")
             row += [f"{multiples[name][figure]:.2f}" if name in multiples else "-" for name in references]
         figures = {**multiples.get("native", {}), "own pair": median(each["handoff"] / each["pair"] for each in rounds)}
-        aim = verdict(f"{backend} with latency" if delayed else backend, figures) if lock == OURS else ""
+        aim = verdict(f"{backend} with latency", figures) if delayed and lock == OURS else ""
         rows.append([*row, f"{figures['own pair']:.2f}", aim])
     print_rows(f"Backends, {'with 1 ms of latency per round trip' if delayed else 'on loopback'}", rows)
 

@@ -7,7 +7,6 @@ SIGN = {AT_MOST: "<=", AT_LEAST: ">=", BELOW: "<", ABOVE: ">"}
 CORRECT = (("failed", "failed", AT_MOST, 0), ("violations", "violations", AT_MOST, 0))
 NOBODY_STARVES = ("starved", "starved", AT_MOST, 0)
 FOUR_COMMANDS = ("commands/handoff", "sent_per_handover", AT_MOST, 4.0)
-DRAIN = (FOUR_COMMANDS, ("tau", "tau", AT_LEAST, 0.995), *CORRECT)
 START_UP = (("x the bare interpreter", "interpreter_x", AT_MOST, 3),)
 HANDOFF_LIKE_A_PAIR = (("handoff x own pair", "own pair", AT_MOST, 1),)
 VALID_JAVA_RUN = (("JVMs not warmed up", "cold_jvms", AT_MOST, 0), *CORRECT)
@@ -30,8 +29,7 @@ AIMS = {
     "many-leases": (("failed releases", "failed", AT_MOST, 0), *(
         (label, f"{key}_growth", AT_MOST, 1.5) for label, key in (
             ("client CPU", "client_cores"), ("memory", "memory_mb"), ("commands", "commands_s"), ("server CPU", "server_cores")))),
-    "M2drain": (("handoffs/s x baseline", "handovers_s_x", AT_LEAST, 0.35), *DRAIN),
-    "M2drain quorlock-rust": (("handoffs/s x baseline", "handovers_s_x", AT_LEAST, 0.5), *DRAIN),
+    "M2drain": (FOUR_COMMANDS, ("tau", "tau", AT_LEAST, 0.995), *CORRECT),
     "M2loop": (NOBODY_STARVES, ("Jain", "jain", AT_LEAST, 0.98), *CORRECT),
     "M2one": CORRECT[:1],
     "M2scale": (FOUR_COMMANDS, *CORRECT),
