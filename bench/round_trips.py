@@ -77,10 +77,11 @@ else:
 HOLDER = """
 import asyncio, sys, quorlock
 async def main():
-    client, names = quorlock.AsyncClient(sys.argv[1], ttl=3600, server_timeout=30), iter(range(int(sys.argv[2])))
-    async def hold():
+    # One ZooKeeper session can hold only about 6,000 locks.
+    clients, names = [quorlock.AsyncClient(sys.argv[1], ttl=3600, server_timeout=30) for _ in range(4)], iter(range(int(sys.argv[2])))
+    async def hold(client):
         return [await client.acquire(f"orders/{name}") for name in names]
-    leases = await asyncio.gather(*(hold() for _ in range(16)))
+    leases = await asyncio.gather(*map(hold, clients * 4))
     print(flush=True)
     await asyncio.to_thread(sys.stdin.read)
 asyncio.run(main())
