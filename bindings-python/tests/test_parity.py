@@ -58,7 +58,7 @@ def test_names_and_signatures(sync: type, twin: type) -> None:
             one, other = one.__func__, other.__func__
         local = name in LOCAL or sync is quorlock.RwLock
         assert inspect.iscoroutinefunction(other) != local and not inspect.iscoroutinefunction(one)
-        ours, theirs = inspect.signature(one, eval_str=True).parameters, inspect.signature(other, eval_str=True).parameters
+        ours, theirs = inspect.signature(one).parameters, inspect.signature(other).parameters
         assert list(ours) == list(theirs)
         for parameter in ours:
             assert ours[parameter].kind == theirs[parameter].kind

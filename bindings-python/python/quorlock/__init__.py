@@ -16,9 +16,14 @@ of Redis values (`atomic`).
 from `QuorlockError`.
 """
 
-from typing import TYPE_CHECKING
-
-from . import _deferred
+from ._async import AsyncClient
+from ._async_atomic import AsyncAtomic, AsyncTransaction
+from ._async_election import AsyncElection
+from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore
+from ._async_rate_limit import AsyncRateLimit
+from ._async_run_once import AsyncRunOnce
+from ._async_scheduled import AsyncScheduledJob
+from ._atomic import Balances
 from ._base import Duration
 from ._decorators import current_lease
 from ._errors import (
@@ -36,70 +41,22 @@ from ._errors import (
     UnavailableError,
 )
 from ._fence import FenceGate
+from ._info import Histogram, Holder, LockInfo, RateLimitStats, ServerStats, ServerStatus, Stats
+from ._job_record import JobRecord, RunRecord
 from ._memory import MemoryServer
 from ._quorlock import VERSION as __version__
+from ._rate_limit import Decision
+from ._run_once import AsyncJobFunction, JobFunction, JobOutcome, JobResult
+from ._scheduled import AsyncScheduledFunction, JobRun, ScheduledFunction, TickOutcome, current_run
 from ._signals import release_on_signal
+from ._status import Status
 from ._sync import Client
+from ._sync_atomic import Atomic, Transaction
+from ._sync_election import Election
 from ._sync_lock import Lease, Lock, RwLock, Semaphore
-
-# These are imported on first use. Keep the two lists equal.
-if TYPE_CHECKING:
-    from ._async import AsyncClient
-    from ._async_atomic import AsyncAtomic, AsyncTransaction
-    from ._async_election import AsyncElection
-    from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore
-    from ._async_rate_limit import AsyncRateLimit
-    from ._async_run_once import AsyncRunOnce
-    from ._async_scheduled import AsyncScheduledJob
-    from ._atomic import Balances
-    from ._info import Histogram, Holder, LockInfo, RateLimitStats, ServerStats, ServerStatus, Stats
-    from ._job_record import JobRecord, RunRecord
-    from ._rate_limit import Decision
-    from ._run_once import AsyncJobFunction, JobFunction, JobOutcome, JobResult
-    from ._scheduled import AsyncScheduledFunction, JobRun, ScheduledFunction, TickOutcome, current_run
-    from ._status import Status
-    from ._sync_atomic import Atomic, Transaction
-    from ._sync_election import Election
-    from ._sync_rate_limit import RateLimit
-    from ._sync_run_once import RunOnce
-    from ._sync_scheduled import ScheduledJob
-else:
-    _DEFERRED = {
-        "_async": ["AsyncClient"],
-        "_async_atomic": ["AsyncAtomic", "AsyncTransaction"],
-        "_async_election": ["AsyncElection"],
-        "_async_lock": ["AsyncLease", "AsyncLock", "AsyncRwLock", "AsyncSemaphore"],
-        "_async_rate_limit": ["AsyncRateLimit"],
-        "_async_run_once": ["AsyncRunOnce"],
-        "_async_scheduled": ["AsyncScheduledJob"],
-        "_atomic": ["Balances"],
-        "_info": ["Histogram", "Holder", "LockInfo", "RateLimitStats", "ServerStats", "ServerStatus", "Stats"],
-        "_job_record": ["JobRecord", "RunRecord"],
-        "_rate_limit": ["Decision"],
-        "_run_once": ["AsyncJobFunction", "JobFunction", "JobOutcome", "JobResult"],
-        "_scheduled": ["AsyncScheduledFunction", "JobRun", "ScheduledFunction", "TickOutcome", "current_run"],
-        "_status": ["Status"],
-        "_sync_atomic": ["Atomic", "Transaction"],
-        "_sync_election": ["Election"],
-        "_sync_rate_limit": ["RateLimit"],
-        "_sync_run_once": ["RunOnce"],
-        "_sync_scheduled": ["ScheduledJob"],
-    }
-
-    def __getattr__(name: str) -> object:
-        for module, names in _DEFERRED.items():
-            if name in names:
-                return globals().setdefault(name, getattr(_deferred.load(module), name))
-        if name.startswith("_") and not name.startswith("__") and name.isidentifier():
-            try:
-                return _deferred.load(name)
-            except ModuleNotFoundError as error:
-                if error.name != f"{__name__}.{name}":
-                    raise
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-    def __dir__() -> list[str]:
-        return sorted({*globals(), *__all__})
+from ._sync_rate_limit import RateLimit
+from ._sync_run_once import RunOnce
+from ._sync_scheduled import ScheduledJob
 
 __all__ = [
     "AsyncAtomic",

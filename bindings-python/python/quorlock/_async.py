@@ -1,6 +1,5 @@
 """The asyncio half: `AsyncClient`. Cancelling ends every call at once and leaves nothing locked."""
 
-import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from datetime import tzinfo
 from types import EllipsisType, TracebackType
@@ -21,6 +20,7 @@ from ._decorators import check_busy, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
 from ._info import LockInfo, ServerStatus, lock_info
 from ._job_record import JobRecord, job_record
+from ._lazy_asyncio import asyncio
 from ._loop import run
 from ._names import Name, NameFunction, namer
 from ._run_once import AsyncJobFunction

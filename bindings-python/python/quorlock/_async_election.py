@@ -1,6 +1,5 @@
 """The asyncio half of the elections: `AsyncElection`."""
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
@@ -10,6 +9,7 @@ from ._body import check_body, has_run
 from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
 from ._info import LockInfo
+from ._lazy_asyncio import asyncio
 from ._loop import run
 from ._pending_lease import enterable
 

@@ -1,6 +1,5 @@
 """The asyncio locks and leases: `AsyncLock`, `AsyncSemaphore`, `AsyncRwLock`, `AsyncLease`."""
 
-import asyncio
 import sys
 from contextlib import AsyncExitStack, suppress
 from types import EllipsisType, FrameType, TracebackType
@@ -11,6 +10,7 @@ from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOpt
 from ._decorators import enter_block
 from ._errors import QuorlockError
 from ._info import Holder, holder
+from ._lazy_asyncio import asyncio
 from ._loop import run
 from ._open_blocks import origin
 from ._scope import Scope

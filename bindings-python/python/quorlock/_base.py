@@ -7,17 +7,12 @@ from os import PathLike
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
-from . import _deferred, _events, _habits, _quorlock
+from . import _events, _from_redis, _habits, _quorlock
 from ._blocks import Block
+from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
+from ._info import Histogram, RateLimitStats, ServerStats, Stats
 from ._open_blocks import Exit, OpenBlocks
-
-if TYPE_CHECKING:
-    from . import _credentials, _from_redis, _info
-else:
-    _credentials = _deferred.Module("_credentials")
-    _from_redis = _deferred.Module("_from_redis")
-    _info = _deferred.Module("_info")
 
 Duration: TypeAlias = float | timedelta
 """Seconds (an int or a float) or a timedelta."""
@@ -160,7 +155,7 @@ class BaseClient(ProcessBound):
         username: str | None = None,
         password: str | None = None,
         password_file: str | PathLike[str] | None = None,
-        credentials: "_credentials.CredentialsFunction | None" = None,
+        credentials: CredentialsFunction | None = None,
     ) -> None:
         self._native = _quorlock.Client(
             urls,
@@ -183,7 +178,7 @@ class BaseClient(ProcessBound):
             username=username,
             password=password,
             password_file=password_file,
-            credentials=None if credentials is None else _credentials.Provider(credentials, self._is_async),
+            credentials=None if credentials is None else Provider(credentials, self._is_async),
         )
         _events.listen(self)
 
@@ -206,18 +201,18 @@ class BaseClient(ProcessBound):
         urls, options = _from_redis.arguments(redis, options, allow_async=cls._is_async)
         return cls(urls, **options)
 
-    def stats(self) -> "_info.Stats":
+    def stats(self) -> Stats:
         """Return this client's counters and histograms for the current process.
 
         This makes no network call. The result has no lock names, so its size is bounded.
         """
         numbers, lost, wait, hold, servers = self._native.stats()
-        each = [_info.ServerStats(*server) for server in servers]
-        return _info.Stats(*numbers, lost, _info.Histogram(*wait), _info.Histogram(*hold), each)
+        each = [ServerStats(*server) for server in servers]
+        return Stats(*numbers, lost, Histogram(*wait), Histogram(*hold), each)
 
-    def rate_limit_stats(self) -> "_info.RateLimitStats":
+    def rate_limit_stats(self) -> RateLimitStats:
         """Return the counters of this client's rate limits for the current process. This makes no network call."""
-        return _info.RateLimitStats(*self._native.rate_limit_stats())
+        return RateLimitStats(*self._native.rate_limit_stats())
 
     def prometheus(self, /, **labels: object) -> str:
         """Return `stats` and `rate_limit_stats` in the Prometheus text format.

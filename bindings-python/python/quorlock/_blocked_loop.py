@@ -6,19 +6,16 @@ The wait blocks the loop, so that task can never resume and release the lock.
 import logging
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
-from . import _blocks, _observer, _running
+from . import _blocks, _observer
 from ._base import BaseLease, HasName
 from ._errors import DeadlockError
+from ._lazy_asyncio import asyncio, running_loop
 from ._quorlock import Call
 
-if TYPE_CHECKING:
-    import asyncio
-
-    _Holders: TypeAlias = weakref.WeakKeyDictionary[BaseLease, weakref.ref[asyncio.Task[Any]]]
-
 T = TypeVar("T")
+_Holders: TypeAlias = "weakref.WeakKeyDictionary[BaseLease, weakref.ref[asyncio.Task[Any]]]"
 
 _holders: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Holders]" = weakref.WeakKeyDictionary()
 _logger = logging.getLogger("quorlock")
@@ -28,21 +25,21 @@ _ADVICE = "use AsyncClient in async code"
 
 def note(lease: BaseLease, loop: "asyncio.AbstractEventLoop") -> None:
     """Record a blocking lease, if a task of the running `loop` acquired it."""
-    if (task := _running.task()) is not None:
+    if (task := asyncio.current_task()) is not None:
         _holders.setdefault(loop, weakref.WeakKeyDictionary())[lease] = weakref.ref(task)
 
 
 def wait(lock: HasName, start: Callable[[list[int]], Call[T]]) -> T:
     """Run a blocking acquire. `start` takes the blocks that cannot end while the caller waits."""
     blocks = _blocks.around()
-    loop = _running.loop()
+    loop = running_loop()
     if loop is None or loop not in _holders:
         return start(blocks).wait() if _observer.current is None else _observer.wait(lock.name, start(blocks))
     name = lock.name
     stuck: set[str] = set()
     for lease, owner in list(_holders[loop].items()):
         task = owner()
-        if task is None or task.done() or task is _running.task() or not lease.held:
+        if task is None or task.done() or task is asyncio.current_task() or not lease.held:
             continue
         if (block := lease._block) is not None:
             blocks.append(block.number)

@@ -5,7 +5,6 @@ left alone, for as long as it has handled a cancellation without a break since o
 and neither is one that begins after the task has gone back to work.
 """
 
-import asyncio
 import logging
 import weakref
 from collections import Counter
@@ -14,6 +13,7 @@ from typing import Protocol
 
 from . import _tasks
 from ._errors import LockLostError
+from ._lazy_asyncio import asyncio
 from ._tasks import Task
 
 _MESSAGE = "the quorlock lease was lost"

@@ -9,14 +9,12 @@ import inspect
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
-from . import _greenlets, _relay, _running
+from . import _greenlets, _loop, _relay
 from ._errors import InvalidArgumentError
+from ._lazy_asyncio import asyncio, running_loop
 from ._quorlock import CredentialsRequest, next_credentials_request
-
-if TYPE_CHECKING:
-    import asyncio
 
 Credentials: TypeAlias = str | tuple[str | None, str]
 """A password, or a user name and a password."""
@@ -40,7 +38,7 @@ class Provider:
             raise InvalidArgumentError("credentials = async function: needs AsyncClient; Client takes a plain function")
         self._function = function
         self._may_be_async = may_be_async
-        loop = _running.loop()
+        loop = running_loop()
         self._created_on = weakref.ref(loop) if loop is not None else None
 
     def __call__(self, request: CredentialsRequest) -> None:
@@ -55,10 +53,6 @@ class Provider:
 
     def _await(self, result: Awaitable[Credentials], request: CredentialsRequest) -> None:
         """Await `result` on the loop that created the client, else on one that uses quorlock, else on a new one."""
-        # Only AsyncClient gets here, and it has imported both.
-        import asyncio
-
-        from . import _loop
 
         async def answer() -> None:
             try:

@@ -15,13 +15,11 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-from . import _deferred, _greenlets, _observer, _relay
+from . import _greenlets, _observer, _relay
+from ._lazy_asyncio import asyncio
 from ._quorlock import Client, Mailbox, Queue, begin_ending, in_main_interpreter, release_after_finalization
-
-if TYPE_CHECKING:
-    import asyncio
 
 
 class HasNative(Protocol):
@@ -139,15 +137,10 @@ def _exit() -> None:
     if _join is not None:
         _join(0.2)
     _relay.catch_up()
-    is_interrupted = isinstance(getattr(sys, "last_value", None), KeyboardInterrupt)
-    # A finalizer may still use a client, and cannot import anything. But these imports call `exec`, after which Python no longer reports
-    # an uncaught Ctrl-C in its exit status.
-    if not is_interrupted and clients():
-        _deferred.load_all()
     if in_main_interpreter():
         begin_ending(list(sys._current_frames()))
         # The core is not told of the exit on Windows, nor after an uncaught Ctrl-C, when Python ends by sending itself SIGINT.
-        if sys.platform == "win32" or is_interrupted:
+        if sys.platform == "win32" or isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
             release_after_finalization()
     else:
         for client in list(_clients):

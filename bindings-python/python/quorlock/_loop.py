@@ -1,6 +1,5 @@
 """Awaiting the core's calls: the Python half of the completion queue, one for each event loop."""
 
-import asyncio
 import itertools
 import os
 import sys
@@ -8,12 +7,13 @@ import weakref
 from typing import TypeVar
 
 from . import _events
+from ._lazy_asyncio import asyncio
 from ._quorlock import Call, Queue
 
 T = TypeVar("T")
 
 # The loop's reader holds its queue, and nothing else does: a loop that is closed takes it along.
-_queues: weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.ref[Queue]] = weakref.WeakKeyDictionary()
+_queues: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, weakref.ref[Queue]]" = weakref.WeakKeyDictionary()
 _keys = itertools.count()
 
 
@@ -35,7 +35,7 @@ async def run(call: Call[T]) -> T:
         raise
 
 
-def queue_of(loop: asyncio.AbstractEventLoop) -> Queue:
+def queue_of(loop: "asyncio.AbstractEventLoop") -> Queue:
     """The queue of the loop on which the caller runs."""
     found = _queues.get(loop)
     queue = found() if found is not None else None
@@ -45,12 +45,12 @@ def queue_of(loop: asyncio.AbstractEventLoop) -> Queue:
     return queue
 
 
-def running_loops() -> list[asyncio.AbstractEventLoop]:
+def running_loops() -> "list[asyncio.AbstractEventLoop]":
     """Return the running loops that have made a call in this process, oldest first. Any thread may call this."""
     return [loop for reference in _queues.keyrefs() if (loop := reference()) is not None and loop.is_running()]
 
 
-def _new_queue(loop: asyncio.AbstractEventLoop) -> Queue:
+def _new_queue(loop: "asyncio.AbstractEventLoop") -> Queue:
     queue = Queue()
     try:
         loop.add_reader(queue.fileno(), queue.drain)
@@ -61,7 +61,7 @@ def _new_queue(loop: asyncio.AbstractEventLoop) -> Queue:
     return queue
 
 
-def _new_woken_queue(loop: asyncio.AbstractEventLoop) -> Queue:
+def _new_woken_queue(loop: "asyncio.AbstractEventLoop") -> Queue:
     woken = _events.woken
     # Other threads' loops may do this concurrently.
     for key, (other, _) in woken.copy().items():

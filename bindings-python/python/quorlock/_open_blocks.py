@@ -9,6 +9,7 @@ import itertools
 import logging
 import threading
 import weakref
+from dataclasses import dataclass
 from types import CodeType, FrameType
 from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 
@@ -86,18 +87,16 @@ def _candidates(blocks: dict[int, tuple[L, object, Origin]], owner: object) -> d
     return {number: entry for number, entry in blocks.items() if number in manual or entry[1] == owner} or blocks
 
 
+@dataclass(slots=True)
 class Exit(Generic[L]):
     """What an `__exit__` must do."""
 
-    __slots__ = ("lost", "others", "own")
-
-    def __init__(self, own: L | None, others: list[L], lost: L | None = None) -> None:
-        self.own = own
-        """The lease to release, with errors going to the caller."""
-        self.others = others
-        """Leases of blocks that have ended earlier, to release as well."""
-        self.lost = lost
-        """A lost lease that may be the caller's."""
+    own: L | None
+    """The lease to release, with errors going to the caller."""
+    others: list[L]
+    """Leases of blocks that have ended earlier, to release as well."""
+    lost: L | None = None
+    """A lost lease that may be the caller's."""
 
     def report_loss(self, error: BaseException | None) -> None:
         """Raise the possible loss, or attach it to the block's own `error`."""

@@ -1,6 +1,5 @@
 """Lets the call of an async method that returns a lease be used in `async with` as well as with `await`."""
 
-import asyncio
 import functools
 import sys
 from collections.abc import Callable, Coroutine, Generator
@@ -8,6 +7,7 @@ from types import CoroutineType, FunctionType, MethodType, TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
 from ._async_lock import AsyncLease
+from ._lazy_asyncio import asyncio
 
 
 class PendingLease(Coroutine[Any, Any, AsyncLease]):

@@ -10,10 +10,8 @@ import re
 import sys
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, NoReturn
-from urllib.parse import quote, urlencode
 
 from ._errors import InvalidArgumentError
 
@@ -78,6 +76,7 @@ class Tls:
     def trusted(self) -> list[str]:
         """Return the trusted certificates in PEM format. An empty list means the system's."""
         import ssl  # noqa: PLC0415 (slow to import, and redis-py has done it by now)
+        from pathlib import Path  # noqa: PLC0415 (likewise)
 
         try:
             files = [Path(self.ca_file)] if self.ca_file else []
@@ -145,6 +144,9 @@ def server_of(client: Any, db: int | None = None, *, login: bool = True, allow_a
         login: Whether to copy its password or credential provider.
         allow_async: Whether the credentials function may be async.
     """
+    from pathlib import Path  # noqa: PLC0415 (slow to import, and redis-py has done it by now)
+    from urllib.parse import quote, urlencode  # noqa: PLC0415 (likewise)
+
     given, pool = client.get_connection_kwargs(), getattr(client, "connection_pool", None)
     tls = _check(client)
     all_tls, scheme = ([tls], "rediss") if tls else ([], "redis")

@@ -14,8 +14,9 @@ from contextvars import ContextVar
 from types import FrameType
 from typing import TYPE_CHECKING, NamedTuple
 
-from . import _observer, _quorlock, _running
+from . import _observer, _quorlock
 from ._errors import DeadlockError, InternalError, QuorlockError
+from ._lazy_asyncio import asyncio, running_loop
 from ._thread_context import this_thread
 
 if TYPE_CHECKING:
@@ -56,8 +57,8 @@ def _caller() -> "list[weakref.ref[object]]":
     # The main greenlet is the thread itself, also before greenlet is imported.
     if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is not None and getcurrent().parent is not None:
         parts.append(getcurrent())
-    if _running.loop() is not None:
-        parts.append(_running.task())
+    if running_loop() is not None:
+        parts.append(asyncio.current_task())
     if (trio_task := getattr(sys.modules.get("trio.lowlevel"), "current_task", None)) is not None:
         with contextlib.suppress(RuntimeError):
             parts.append(trio_task())

@@ -1,6 +1,5 @@
 """A block under a lease in asyncio: cancelled when the lease is lost, with a release at its end."""
 
-import asyncio
 import sys
 import weakref
 from inspect import CO_ASYNC_GENERATOR
@@ -9,10 +8,11 @@ from typing import Any
 
 from . import _cancellation, _helper_tasks, _observer, _quorlock, _tasks
 from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
+from ._lazy_asyncio import asyncio
 from ._loop import queue_of, run
 
 
-def _iterated(frame: FrameType, loop: asyncio.AbstractEventLoop) -> "weakref.ref[AsyncGeneratorType[Any, Any]] | None":
+def _iterated(frame: FrameType, loop: "asyncio.AbstractEventLoop") -> "weakref.ref[AsyncGeneratorType[Any, Any]] | None":
     """The async generator in which the block is, if its caller iterates over it: then what cancels the caller may not pass through the
     block. It does if the generator is a context manager."""
     caller = frame.f_back

@@ -1,12 +1,10 @@
 """Signals: the opt-in that releases leases when one ends the process, and calls from a handler."""
 
+import inspect
 import signal
 import sys
 
 from . import _quorlock
-
-# As in `inspect`, which is slow to import.
-_CO_VARARGS = 4
 
 
 def in_handler() -> bool:
@@ -23,10 +21,9 @@ def in_handler() -> bool:
         if code in codes:
             return True
         # Reading a frame's variables keeps them alive until it returns, so skip those that cannot be a handler.
-        if code.co_argcount >= 2 or code.co_flags & _CO_VARARGS:
-            count, values = code.co_argcount + code.co_kwonlyargcount, frame.f_locals
-            names = code.co_varnames[:count]
-            rest = values.get(code.co_varnames[count]) if code.co_flags & _CO_VARARGS else None
+        if code.co_argcount >= 2 or code.co_flags & inspect.CO_VARARGS:
+            names, varargs, _, values = inspect.getargvalues(frame)
+            rest = values.get(varargs) if varargs else None
             if any(value is interrupted for value in (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))):
                 return True
         frame = interrupted

@@ -3,44 +3,27 @@
 from collections.abc import Callable, Iterable
 from datetime import tzinfo
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Never, ParamSpec, Self, TypeVar, overload
+from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
 
-from . import _blocks, _deferred, _events, _habits, _signals
+from . import _blocks, _events, _habits, _signals
 from ._base import BaseClient, BaseLease, Duration, nest
+from ._body import check_decorated, has_run
+from ._codec import check_codec
 from ._decorators import check_busy, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
+from ._info import LockInfo, ServerStatus, lock_info
+from ._job_record import JobRecord, job_record
+from ._names import Name, NameFunction, namer
+from ._run_once import JobFunction
+from ._scheduled import ScheduledDecorator, zone_name
+from ._status import Status, to_status
+from ._sync_atomic import Atomic
+from ._sync_election import Election
 from ._sync_lock import Lease, Lock, RwLock, Semaphore, acquire_lease
-
-if TYPE_CHECKING:
-    from . import (
-        _body,
-        _codec,
-        _info,
-        _job_record,
-        _names,
-        _run_once,
-        _scheduled,
-        _status,
-        _sync_atomic,
-        _sync_election,
-        _sync_rate_limit,
-        _sync_run_once,
-        _sync_scheduled,
-    )
-else:
-    _body = _deferred.Module("_body")
-    _codec = _deferred.Module("_codec")
-    _info = _deferred.Module("_info")
-    _job_record = _deferred.Module("_job_record")
-    _names = _deferred.Module("_names")
-    _run_once = _deferred.Module("_run_once")
-    _scheduled = _deferred.Module("_scheduled")
-    _status = _deferred.Module("_status")
-    _sync_atomic = _deferred.Module("_sync_atomic")
-    _sync_election = _deferred.Module("_sync_election")
-    _sync_rate_limit = _deferred.Module("_sync_rate_limit")
-    _sync_run_once = _deferred.Module("_sync_run_once")
-    _sync_scheduled = _deferred.Module("_sync_scheduled")
+from ._sync_rate_limit import RateLimit
+from ._sync_run_once import RunOnce, once
+from ._sync_scheduled import ScheduledJob
+from ._sync_scheduled import decorator as scheduled_decorator
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -185,7 +168,7 @@ class Client(BaseClient):
     @overload
     def locked(
         self,
-        name: "_names.Name",
+        name: Name,
         *,
         ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
@@ -199,7 +182,7 @@ class Client(BaseClient):
     @overload
     def locked(
         self,
-        name: "_names.Name",
+        name: Name,
         *,
         ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
@@ -212,7 +195,7 @@ class Client(BaseClient):
     ) -> Callable[[Callable[P, R]], Callable[P, R | None]]: ...
     def locked(
         self,
-        name: "_names.Name",
+        name: Name,
         *,
         ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
@@ -253,8 +236,8 @@ class Client(BaseClient):
 
         def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
             check_busy(busy)
-            _body.check_decorated(function, asynchronous=False)
-            name_of = _names.namer(name, function)
+            check_decorated(function, asynchronous=False)
+            name_of = namer(name, function)
 
             @wraps(function)
             def locked_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
@@ -270,7 +253,7 @@ class Client(BaseClient):
                 results: list[R] = []
                 try:
                     with lease, under(lease):
-                        results.append(_body.has_run(function(*args, **kwargs), function, commits=False))
+                        results.append(has_run(function(*args, **kwargs), function, commits=False))
                 except LockLostError as loss:
                     if results:
                         loss.result = results[0]
@@ -382,7 +365,7 @@ class Client(BaseClient):
         lock_delay: Duration | None = None,
         within: BaseLease | None = None,
         **unknown: Never,
-    ) -> "_sync_election.Election":
+    ) -> Election:
         """Create a leader election. This makes no network call.
 
         The leader holds the lock with the same name, so `inspect` shows the leader and `break_lock` deposes it.
@@ -404,7 +387,7 @@ class Client(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("election", unknown)
-        return _sync_election.Election(nest(self._native.election(name, (ttl, wait, renew, None, label), lock_delay), within))
+        return Election(nest(self._native.election(name, (ttl, wait, renew, None, label), lock_delay), within))
 
     @overload
     def run_once(
@@ -422,11 +405,11 @@ class Client(BaseClient):
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
         within: BaseLease | None = None,
-    ) -> "_sync_run_once.RunOnce": ...
+    ) -> RunOnce: ...
     @overload
     def run_once(
         self,
-        name: "_names.NameFunction",
+        name: NameFunction,
         *,
         keep: Duration,
         ttl: Duration | None | EllipsisType = ...,
@@ -439,10 +422,10 @@ class Client(BaseClient):
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
         within: BaseLease | None = None,
-    ) -> "Callable[[Callable[P, Any]], _run_once.JobFunction[P]]": ...
+    ) -> Callable[[Callable[P, Any]], JobFunction[P]]: ...
     def run_once(
         self,
-        name: "_names.Name",
+        name: Name,
         *,
         keep: Duration,
         ttl: Duration | None | EllipsisType = ...,
@@ -456,7 +439,7 @@ class Client(BaseClient):
         codec: Literal["json"] | None = None,
         within: BaseLease | None = None,
         **unknown: Never,
-    ) -> "_sync_run_once.RunOnce | Callable[[Callable[P, Any]], _run_once.JobFunction[P]]":
+    ) -> RunOnce | Callable[[Callable[P, Any]], JobFunction[P]]:
         """Create a job that runs once across all workers. This makes no network call.
 
         Call the job's `run` method, or use it as a decorator. A worker holds the lock with the job's name while it runs
@@ -492,15 +475,15 @@ class Client(BaseClient):
         if unknown:
             _habits.reject_keywords("run_once", unknown)
         check_busy(busy)
-        _codec.check_codec(codec)
+        check_codec(codec)
 
-        def job(name: str) -> "_sync_run_once.RunOnce":
+        def job(name: str) -> RunOnce:
             options = (ttl, wait, ..., max_hold, label)
             native = nest(self._native.run_once(name, keep, options, retry_after, at_least_for), within)
-            return _sync_run_once.RunOnce(native, busy, max_attempts, codec)
+            return RunOnce(native, busy, max_attempts, codec)
 
         if callable(name):
-            return lambda function: _sync_run_once.once(function, _names.namer(name, function), job)
+            return lambda function: once(function, namer(name, function), job)
         return job(name)
 
     @overload
@@ -519,11 +502,11 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         within: BaseLease | None = None,
-    ) -> "_sync_scheduled.ScheduledJob": ...
+    ) -> ScheduledJob: ...
     @overload
     def scheduled(
         self,
-        name: "_names.NameFunction",
+        name: NameFunction,
         *,
         every: Duration | None = None,
         cron: str | None = None,
@@ -536,10 +519,10 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         within: BaseLease | None = None,
-    ) -> "_scheduled.ScheduledDecorator": ...
+    ) -> ScheduledDecorator: ...
     def scheduled(
         self,
-        name: "_names.Name",
+        name: Name,
         *,
         every: Duration | None = None,
         cron: str | None = None,
@@ -553,7 +536,7 @@ class Client(BaseClient):
         label: str | None = None,
         within: BaseLease | None = None,
         **unknown: Never,
-    ) -> "_sync_scheduled.ScheduledJob | _scheduled.ScheduledDecorator":
+    ) -> ScheduledJob | ScheduledDecorator:
         """Create a job that every machine's scheduler fires, and that runs once per tick. This makes no network call.
 
         Call the job's `run` method, or use it as a decorator. A call's tick is the latest scheduled time by the caller's
@@ -586,14 +569,14 @@ class Client(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("scheduled", unknown)
-        schedule, policy = (every, cron, _scheduled.zone_name(tz)), (overlap, max_attempts, retry_after)
+        schedule, policy = (every, cron, zone_name(tz)), (overlap, max_attempts, retry_after)
 
-        def job(name: str) -> "_sync_scheduled.ScheduledJob":
-            return _sync_scheduled.ScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
+        def job(name: str) -> ScheduledJob:
+            return ScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
 
-        return _sync_scheduled.decorator(name, job) if callable(name) else job(name)
+        return scheduled_decorator(name, job) if callable(name) else job(name)
 
-    def job_record(self, name: str) -> "_job_record.JobRecord":
+    def job_record(self, name: str) -> JobRecord:
         """Return the last success and the last attempt of a scheduled job.
 
         Args:
@@ -605,7 +588,7 @@ class Client(BaseClient):
             ClosedError: The client is closed.
             InvalidArgumentError: An argument is invalid.
         """
-        return _job_record.job_record(self._native.job_record(name).wait())
+        return job_record(self._native.job_record(name).wait())
 
     def job_metrics(self, names: str | Iterable[str]) -> str:
         """Read the records of scheduled jobs, and return them as gauges in the Prometheus text format.
@@ -621,9 +604,9 @@ class Client(BaseClient):
         """
         return self._native.job_metrics(names).wait()
 
-    def atomic(self) -> "_sync_atomic.Atomic":
+    def atomic(self) -> Atomic:
         """Return the interface for atomic updates of Redis values. This makes no network call."""
-        return _sync_atomic.Atomic(self._native.atomic())
+        return Atomic(self._native.atomic())
 
     def rate_limit(
         self,
@@ -634,7 +617,7 @@ class Client(BaseClient):
         burst: int | None = None,
         batch: int | None = None,
         strict: bool | None = False,
-    ) -> "_sync_rate_limit.RateLimit":
+    ) -> RateLimit:
         """Create a rate limit, shared by all clients that use its name. This makes no network call.
 
         Args:
@@ -653,9 +636,9 @@ class Client(BaseClient):
             InvalidArgumentError: An argument is invalid.
         """
         native = self._native.rate_limit(name, limit, per, burst, batch)
-        return _sync_rate_limit.RateLimit(native.strict() if strict else native)
+        return RateLimit(native.strict() if strict else native)
 
-    def ping(self, timeout: Duration | EllipsisType = ...) -> "list[_info.ServerStatus]":
+    def ping(self, timeout: Duration | EllipsisType = ...) -> list[ServerStatus]:
         """Check every server, for example in a readiness probe.
 
         Args:
@@ -667,9 +650,9 @@ class Client(BaseClient):
         Raises:
             ClosedError: The client is closed.
         """
-        return [_info.ServerStatus(*row) for row in self._native.ping(timeout).wait()]
+        return [ServerStatus(*row) for row in self._native.ping(timeout).wait()]
 
-    def inspect(self, name: str) -> "_info.LockInfo":
+    def inspect(self, name: str) -> LockInfo:
         """Return a lock's holder, remaining time and number of waiters, without changing it.
 
         Args:
@@ -681,9 +664,9 @@ class Client(BaseClient):
             ClosedError: The client is closed.
             InvalidArgumentError: An argument is invalid.
         """
-        return _info.lock_info(*self._native.inspect(name).wait())
+        return lock_info(*self._native.inspect(name).wait())
 
-    def status(self, name: str) -> "_status.Status":
+    def status(self, name: str) -> Status:
         """Return the holders and waiters of the lock, semaphore and read-write lock with this name.
 
         Args:
@@ -695,7 +678,7 @@ class Client(BaseClient):
             ClosedError: The client is closed.
             InvalidArgumentError: An argument is invalid.
         """
-        return _status.to_status(self._native.status(name).wait())
+        return to_status(self._native.status(name).wait())
 
     def names(self, prefix: str | None = "") -> list[str]:
         """Return the names that are held or waited for, sorted.

@@ -3,18 +3,15 @@
 import sys
 from contextlib import suppress
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Never, Self
+from typing import Never, Self
 
-from . import _blocked_loop, _blocks, _deferred, _events, _greenlets, _habits, _observer, _quorlock, _reentrant, _running
+from . import _blocked_loop, _blocks, _events, _greenlets, _habits, _observer, _quorlock, _reentrant
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
 from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
+from ._info import Holder, holder
+from ._lazy_asyncio import running_loop
 from ._open_blocks import origin
-
-if TYPE_CHECKING:
-    from . import _info
-else:
-    _info = _deferred.Module("_info")
 
 
 def acquire_lease(lock: _quorlock.Lock, reentrant: bool | None) -> "Lease":
@@ -123,7 +120,7 @@ class Semaphore(Lock):
         """
         return self._semaphore.available().wait()
 
-    def holders(self) -> "list[_info.Holder]":
+    def holders(self) -> list[Holder]:
         """Return the current holders of permits.
 
         Raises:
@@ -131,7 +128,7 @@ class Semaphore(Lock):
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
         """
-        return [_info.holder(*row) for row in self._semaphore.holders().wait()]
+        return [holder(*row) for row in self._semaphore.holders().wait()]
 
 
 class RwLock(BaseRwLock):
@@ -221,7 +218,7 @@ class Lease(BaseLease):
         self._native = native
         self._block = None
         _blocks.remember(self)
-        if (loop := _running.loop()) is not None:
+        if (loop := running_loop()) is not None:
             _blocked_loop.note(self, loop)
 
     def confirm(self) -> None:

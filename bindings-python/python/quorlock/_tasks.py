@@ -4,7 +4,6 @@ asyncio has no interface for either, so this reads CPython's objects. Whatever i
 a loss cancels. It runs only after a loss.
 """
 
-import asyncio
 import gc
 import itertools
 import sys
@@ -14,7 +13,9 @@ from contextlib import AsyncExitStack
 from types import MethodType
 from typing import Any, TypeAlias, TypeGuard
 
-Task: TypeAlias = asyncio.Task[Any]
+from ._lazy_asyncio import asyncio
+
+Task: TypeAlias = "asyncio.Task[Any]"
 
 GROUPS_LEAK_CANCELLATIONS = sys.version_info < (3, 13)
 """Whether a TaskGroup leaves its parent's `cancelling()` raised if a task fails while `__aexit__` waits."""
@@ -124,11 +125,11 @@ def after_next_step(task: Task, callback: Callable[[object], None]) -> None:
         future.add_done_callback(callback)
 
 
-def has_cancelled_parent(group: asyncio.TaskGroup) -> bool:
+def has_cancelled_parent(group: "asyncio.TaskGroup") -> bool:
     return bool(getattr(group, "_parent_cancel_requested", False))
 
 
-def exiting_group(task: Task) -> asyncio.TaskGroup | None:
+def exiting_group(task: Task) -> "asyncio.TaskGroup | None":
     """Return the task group in whose `__aexit__` the task waits, unless it has already cancelled the task."""
     for coroutine in _coroutines(task):
         if getattr(coroutine, "cr_code", None) is asyncio.TaskGroup.__aexit__.__code__:
