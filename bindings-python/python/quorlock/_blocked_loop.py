@@ -6,16 +6,17 @@ The wait blocks the loop, so that task can never resume and release the lock.
 import logging
 import weakref
 from collections.abc import Callable
-from typing import Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from . import _blocks, _observer
 from ._base import BaseLease, HasName
 from ._errors import DeadlockError
-from ._lazy_asyncio import asyncio, running_loop
+from ._lazy_asyncio import asyncio
 from ._quorlock import Call
 
 T = TypeVar("T")
-_Holders: TypeAlias = "weakref.WeakKeyDictionary[BaseLease, weakref.ref[asyncio.Task[Any]]]"
+if TYPE_CHECKING:
+    _Holders: TypeAlias = weakref.WeakKeyDictionary[BaseLease, weakref.ref[asyncio.Task[Any]]]
 
 _holders: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Holders]" = weakref.WeakKeyDictionary()
 _logger = logging.getLogger("quorlock")
@@ -32,7 +33,7 @@ def note(lease: BaseLease, loop: "asyncio.AbstractEventLoop") -> None:
 def wait(lock: HasName, start: Callable[[list[int]], Call[T]]) -> T:
     """Run a blocking acquire. `start` takes the blocks that cannot end while the caller waits."""
     blocks = _blocks.around()
-    loop = running_loop()
+    loop = asyncio._get_running_loop()
     if loop is None or loop not in _holders:
         return start(blocks).wait() if _observer.current is None else _observer.wait(lock.name, start(blocks))
     name = lock.name

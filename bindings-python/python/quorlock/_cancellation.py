@@ -9,12 +9,11 @@ import logging
 import weakref
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Protocol
+from typing import Any, Protocol
 
 from . import _tasks
 from ._errors import LockLostError
 from ._lazy_asyncio import asyncio
-from ._tasks import Task
 
 _MESSAGE = "the quorlock lease was lost"
 # Seconds until a cancellation is first repeated. With the default TTL and drift, an expired lease's lock stays taken for 0.3 s.
@@ -31,7 +30,7 @@ _logger = logging.getLogger("quorlock")
 # By the ids of the task and of the cancellation in whose clean-up the blocks were entered. The value keeps both alive.
 _shared: "weakref.WeakValueDictionary[tuple[int, int], Cancellation]" = weakref.WeakValueDictionary()
 # The tasks to which a lost block has passed its cancellation on, for as long as it watches them.
-_children: "weakref.WeakSet[Task]" = weakref.WeakSet()
+_children: "weakref.WeakSet[asyncio.Task[Any]]" = weakref.WeakSet()
 
 
 class LostBlock(Protocol):
@@ -62,7 +61,7 @@ def _history(errors: Iterable[BaseException | None], stop: BaseException | None)
             pending.append((error.__context__, is_over or isinstance(error, TimeoutError)))
 
 
-def cancel(block: LostBlock, task: Task, cancelling: int, handled: BaseException | None, *, shares: bool) -> "Cancellation":
+def cancel(block: LostBlock, task: "asyncio.Task[Any]", cancelling: int, handled: BaseException | None, *, shares: bool) -> "Cancellation":
     """Start cancelling `block`. `cancelling` and `handled` are the task's count of cancellations and its exception at the block's entry.
 
     An outage ends nested blocks together. They share one cancellation, so that none interrupts the clean-up that another has caused.
@@ -83,7 +82,7 @@ def cancel(block: LostBlock, task: Task, cancelling: int, handled: BaseException
 class Cancellation:
     """The repeated cancellation of one task, and of the tasks to which it passes the cancellation on."""
 
-    def __init__(self, block: LostBlock, task: Task, cancelling: int, outer: BaseException | None) -> None:
+    def __init__(self, block: LostBlock, task: "asyncio.Task[Any]", cancelling: int, outer: BaseException | None) -> None:
         self.blocks = [block]
         self._names = block.names
         self._task = task
@@ -97,14 +96,14 @@ class Cancellation:
         self._targets = {task}
         self._repeat_at = 0.0
         # The tasks that the block waited for when it was cancelled, with their counts of cancellations.
-        self._awaited: dict[Task, int] = {}
+        self._awaited: dict[asyncio.Task[Any], int] = {}
         # The exceptions that were being handled when we cancelled, by id.
         self._earlier: dict[int, BaseException] = {}
         # The tasks that have gone back to work since we last cancelled them.
-        self._resumed: set[Task] = set()
+        self._resumed: set[asyncio.Task[Any]] = set()
         # The tasks that were seen handling our latest cancellation, and how often each has gone back to work after that.
-        self._spared: set[Task] = set()
-        self._retries: Counter[Task] = Counter()
+        self._spared: set[asyncio.Task[Any]] = set()
+        self._retries: Counter[asyncio.Task[Any]] = Counter()
         self._overdue_at: float | None = self._loop.time() + _OVERDUE
         self._reported_loss: BaseException | None = None
 
@@ -164,12 +163,12 @@ class Cancellation:
         if is_first:
             self._watch(task)
 
-    def _cancel(self, task: Task) -> None:
+    def _cancel(self, task: "asyncio.Task[Any]") -> None:
         self._earlier.update((id(error), error) for handler, error in self._exceptions(task) if handler is not None)
         self._resumed.difference_update(_tasks.reached_by_cancel(task))
         task.cancel(_MESSAGE)
 
-    def _follow(self, tasks: Iterable[Task]) -> None:
+    def _follow(self, tasks: "Iterable[asyncio.Task[Any]]") -> None:
         """Add the tasks to which the cancellation was passed on. A task group, for example, cancels its tasks only once."""
         # A task that nobody has cancelled is shielded, or is part of the clean-up.
         new = [task for task in tasks if task not in self._targets and task.cancelling() and not task.done()]
@@ -182,7 +181,7 @@ class Cancellation:
         # A child can outlive the block: `gather` raises as soon as one task is cancelled, and a clean-up may cancel without waiting.
         self._follow(task for task, count in self._awaited.items() if task.cancelling() > count)
 
-    def _watch(self, task: Task, *, has_run: bool = False) -> None:
+    def _watch(self, task: "asyncio.Task[Any]", *, has_run: bool = False) -> None:
         """Look at the task after each of its steps, because a timer would miss a short return to work."""
         if task is self._task:
             self._follow_abandoned()
@@ -204,7 +203,7 @@ class Cancellation:
         if group is not None and _tasks.has_cancelled_parent(group):
             self._baseline += 1
 
-    def _exceptions(self, task: Task) -> Iterator[tuple[object, BaseException]]:
+    def _exceptions(self, task: "asyncio.Task[Any]") -> Iterator[tuple[object, BaseException]]:
         """Yield what the task, and those that its `cancel` would reach, are handling or are about to raise, with the task that handles it."""
         for future in _tasks.reached_by_cancel(task):
             if _tasks.is_about_to_raise_cancellation(future):
@@ -212,7 +211,7 @@ class Cancellation:
             if _tasks.is_task(future):
                 yield from ((future, each) for each in _history(_tasks.handled_exceptions(future), self._outer))
 
-    def _is_cleaning_up(self, task: Task) -> bool:
+    def _is_cleaning_up(self, task: "asyncio.Task[Any]") -> bool:
         """Return whether cancelling the task would interrupt its own clean-up, or that of a task that it awaits."""
         error = next((each for handler, each in self._exceptions(task) if id(each) not in self._earlier and self._ends_block(handler, each)), None)
         if error is not None and self._retries[task] < _MAX_RETRIES:

@@ -13,7 +13,7 @@ from typing import TypeAlias
 
 from . import _greenlets, _loop, _relay
 from ._errors import InvalidArgumentError
-from ._lazy_asyncio import asyncio, running_loop
+from ._lazy_asyncio import asyncio
 from ._quorlock import CredentialsRequest, next_credentials_request
 
 Credentials: TypeAlias = str | tuple[str | None, str]
@@ -38,7 +38,7 @@ class Provider:
             raise InvalidArgumentError("credentials = async function: needs AsyncClient; Client takes a plain function")
         self._function = function
         self._may_be_async = may_be_async
-        loop = running_loop()
+        loop = asyncio._get_running_loop()
         self._created_on = weakref.ref(loop) if loop is not None else None
 
     def __call__(self, request: CredentialsRequest) -> None:

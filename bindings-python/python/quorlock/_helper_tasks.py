@@ -9,9 +9,9 @@ import weakref
 from contextlib import AsyncExitStack
 from inspect import CO_ASYNC_GENERATOR
 from types import CodeType, FrameType
-from typing import Protocol
+from typing import Any, Protocol
 
-from ._tasks import Task
+from ._lazy_asyncio import asyncio
 
 
 class OpenBlock(Protocol):
@@ -23,11 +23,11 @@ class OpenBlock(Protocol):
 
 _logger = logging.getLogger("quorlock")
 # A task has one callback for all its blocks, because asyncio needs linear time to remove one. That callback owns the set.
-_open: "weakref.WeakKeyDictionary[Task, weakref.ref[set[OpenBlock]]]" = weakref.WeakKeyDictionary()
+_open: "weakref.WeakKeyDictionary[asyncio.Task[Any], weakref.ref[set[OpenBlock]]]" = weakref.WeakKeyDictionary()
 _warned: "weakref.WeakSet[CodeType]" = weakref.WeakSet()
 
 
-def open_blocks(task: Task) -> set[OpenBlock]:
+def open_blocks(task: "asyncio.Task[Any]") -> set[OpenBlock]:
     """Return the set of the blocks to notify when `task` ends."""
     reference = _open.get(task)
     if reference is None or (blocks := reference()) is None:
@@ -37,7 +37,7 @@ def open_blocks(task: Task) -> set[OpenBlock]:
     return blocks
 
 
-def _on_done(blocks: set[OpenBlock], task: Task) -> None:
+def _on_done(blocks: set[OpenBlock], task: "asyncio.Task[Any]") -> None:
     _open.pop(task, None)
     while blocks:
         blocks.pop().on_task_done()

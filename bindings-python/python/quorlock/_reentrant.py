@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from . import _observer, _quorlock
 from ._errors import DeadlockError, InternalError, QuorlockError
-from ._lazy_asyncio import asyncio, running_loop
+from ._lazy_asyncio import asyncio
 from ._thread_context import this_thread
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ def _caller() -> "list[weakref.ref[object]]":
     # The main greenlet is the thread itself, also before greenlet is imported.
     if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is not None and getcurrent().parent is not None:
         parts.append(getcurrent())
-    if running_loop() is not None:
+    if asyncio._get_running_loop() is not None:
         parts.append(asyncio.current_task())
     if (trio_task := getattr(sys.modules.get("trio.lowlevel"), "current_task", None)) is not None:
         with contextlib.suppress(RuntimeError):

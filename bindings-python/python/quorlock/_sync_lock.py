@@ -10,7 +10,7 @@ from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOpt
 from ._decorators import enter_block
 from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
 from ._info import Holder, holder
-from ._lazy_asyncio import running_loop
+from ._lazy_asyncio import asyncio
 from ._open_blocks import origin
 
 
@@ -218,7 +218,7 @@ class Lease(BaseLease):
         self._native = native
         self._block = None
         _blocks.remember(self)
-        if (loop := running_loop()) is not None:
+        if (loop := asyncio._get_running_loop()) is not None:
             _blocked_loop.note(self, loop)
 
     def confirm(self) -> None:

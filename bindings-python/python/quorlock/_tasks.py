@@ -11,11 +11,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack
 from types import MethodType
-from typing import Any, TypeAlias, TypeGuard
+from typing import Any, TypeGuard
 
 from ._lazy_asyncio import asyncio
-
-Task: TypeAlias = "asyncio.Task[Any]"
 
 GROUPS_LEAK_CANCELLATIONS = sys.version_info < (3, 13)
 """Whether a TaskGroup leaves its parent's `cancelling()` raised if a task fails while `__aexit__` waits."""
@@ -29,7 +27,7 @@ _EXITS = {"__aexit__", "_aexit"}
 _TP_TRAVERSE = 71
 
 
-def _coroutines(task: Task) -> Iterator[Any]:
+def _coroutines(task: "asyncio.Task[Any]") -> Iterator[Any]:
     """Yield the task's coroutine, the one that it awaits, and so on."""
     link: object = task.get_coro()
     while True:
@@ -77,7 +75,7 @@ def _variables(coroutine: Any) -> list[object]:
     return [values.get(name) for name in code.co_varnames if name not in code.co_cellvars]
 
 
-def handled_exceptions(task: Task) -> Iterator[BaseException]:
+def handled_exceptions(task: "asyncio.Task[Any]") -> Iterator[BaseException]:
     """Yield the exceptions for which the task is in an `except` or `finally` clause, or in an `__aexit__`."""
     for coroutine in _coroutines(task):
         # A coroutine refers to the exception of each handler that it is in. An exception that is merely stored in a variable
@@ -94,13 +92,13 @@ def handled_exceptions(task: Task) -> Iterator[BaseException]:
                 yield error
 
 
-def driver_of(generator: Any) -> "Task | None":
+def driver_of(generator: Any) -> "asyncio.Task[Any] | None":
     """Return the task that is running an async generator."""
     tasks = asyncio.all_tasks() if generator.ag_running else ()
     return next((task for task in tasks if generator in _coroutines(task)), None)
 
 
-def task_in_stack(callbacks: object) -> "Task | None":
+def task_in_stack(callbacks: object) -> "asyncio.Task[Any] | None":
     """Return the task that is in the `async with` statement of the AsyncExitStack that has these callbacks."""
     for task in asyncio.all_tasks():
         for coroutine in _coroutines(task):
@@ -112,12 +110,12 @@ def task_in_stack(callbacks: object) -> "Task | None":
     return None
 
 
-def waiter(task: Task) -> "asyncio.Future[Any] | None":
+def waiter(task: "asyncio.Task[Any]") -> "asyncio.Future[Any] | None":
     """Return the future that the task waits for, or None if it is about to run."""
     return getattr(task, "_fut_waiter", None)
 
 
-def after_next_step(task: Task, callback: Callable[[object], None]) -> None:
+def after_next_step(task: "asyncio.Task[Any]", callback: Callable[[object], None]) -> None:
     """Call `callback` as soon as the task has run again."""
     if (future := waiter(task)) is None:
         task.get_loop().call_soon(callback, None)
@@ -129,7 +127,7 @@ def has_cancelled_parent(group: "asyncio.TaskGroup") -> bool:
     return bool(getattr(group, "_parent_cancel_requested", False))
 
 
-def exiting_group(task: Task) -> "asyncio.TaskGroup | None":
+def exiting_group(task: "asyncio.Task[Any]") -> "asyncio.TaskGroup | None":
     """Return the task group in whose `__aexit__` the task waits, unless it has already cancelled the task."""
     for coroutine in _coroutines(task):
         if getattr(coroutine, "cr_code", None) is asyncio.TaskGroup.__aexit__.__code__:
@@ -138,7 +136,7 @@ def exiting_group(task: Task) -> "asyncio.TaskGroup | None":
     return None
 
 
-def reached_by_cancel(task: Task) -> "list[asyncio.Future[Any]]":
+def reached_by_cancel(task: "asyncio.Task[Any]") -> "list[asyncio.Future[Any]]":
     """Return the task, and the futures and tasks to which its `cancel` is passed on through `await` and `gather`."""
     found: dict[asyncio.Future[Any], None] = {}
     pending: list[Any] = [task]
@@ -156,12 +154,12 @@ def is_about_to_raise_cancellation(future: "asyncio.Future[Any]") -> bool:
     return future.cancelled() or bool(getattr(future, "_must_cancel", False))
 
 
-def is_task(value: object) -> TypeGuard[Task]:
+def is_task(value: object) -> "TypeGuard[asyncio.Task[Any]]":
     """Unlike `isinstance`, this also recognizes asyncio's pure Python tasks."""
     return hasattr(type(value), "get_coro") and hasattr(type(value), "cancelling")
 
 
-def awaited_tasks(task: Task) -> list[Task]:
+def awaited_tasks(task: "asyncio.Task[Any]") -> "list[asyncio.Task[Any]]":
     """Return the tasks that the task waits for with `await`, `gather`, `wait`, `wait_for` or a TaskGroup."""
     found: list[Any] = reached_by_cancel(task)
     for coroutine in _coroutines(task):
@@ -173,7 +171,7 @@ def awaited_tasks(task: Task) -> list[Task]:
     return [each for each in found if is_task(each) and each is not task]
 
 
-def descendants(task: Task) -> set[Task]:
+def descendants(task: "asyncio.Task[Any]") -> "set[asyncio.Task[Any]]":
     """Return the tasks that the task waits for, those that they wait for, and so on."""
     found, pending = {task}, [task]
     while pending:

@@ -7,7 +7,7 @@ import sys
 import threading
 from contextvars import Context, ContextVar
 
-from ._lazy_asyncio import running_loop
+from ._lazy_asyncio import asyncio
 
 THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
 _EMPTY = Context()
@@ -35,7 +35,7 @@ def inherited() -> Context:
     start: Context | None = getattr(threading.current_thread(), "_context", None) if THREADS_INHERIT else None
     if start is None:
         return _EMPTY
-    if running_loop() is not None:
+    if asyncio._get_running_loop() is not None:
         return start
     # Python has no function that returns the current context, but a change is visible only there.
     token = _probe.set(mark := object())
