@@ -21,6 +21,6 @@ PREFIX=$prefix LIBDIR='' DESTDIR='' "$root/bindings-c/install.sh" "$built"
 # Make the prefix relative to the location of these files.
 sed -i "s|$prefix|\${pcfiledir}/../..|" "$prefix/lib/pkgconfig/quorlock.pc"
 sed -i "s|$prefix|\${CMAKE_CURRENT_LIST_DIR}/../../..|" "$prefix/lib/cmake/quorlock/quorlock-config.cmake"
-cp "$root/LICENSE-MIT" "$root/LICENSE-APACHE" "$root/bindings-c/README.md" "$prefix"
+cp "$root"/LICENSE-* "$root/bindings-c/README.md" "$prefix"
 mkdir -p "$out"
 tar -czf "$out/$name.tar.gz" --owner=0 --group=0 -C "$work" "$name"

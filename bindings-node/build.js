@@ -38,5 +38,7 @@ const addon = join(__dirname, `quorlock.${process.platform}-${process.arch}${lib
 // Renamed into place: a process that has the old one loaded keeps it.
 copyFileSync(library, `${addon}.new`)
 renameSync(`${addon}.new`, addon)
-for (const license of ['LICENSE-MIT', 'LICENSE-APACHE']) copyFileSync(join(__dirname, '..', license), join(__dirname, license))
+for (const license of ['LICENSE-MIT', 'LICENSE-APACHE', 'LICENSE-THIRD-PARTY']) {
+  copyFileSync(join(__dirname, '..', license), join(__dirname, license))
+}
 console.log(`${addon} (${profile})`)

@@ -49,7 +49,7 @@ for (const [platform, triple] of Object.entries(triples)) {
   const own = join(folder, name)
   mkdirSync(own)
   copyFileSync(library, join(own, file))
-  for (const text of ['LICENSE-MIT', 'LICENSE-APACHE']) copyFileSync(join(main, text), join(own, text))
+  for (const text of ['LICENSE-MIT', 'LICENSE-APACHE', 'LICENSE-THIRD-PARTY']) copyFileSync(join(main, text), join(own, text))
   const description = `The native half of quorlock for ${platform}`
   writeFileSync(join(own, 'README.md'), `# ${name}\n\n${description}. npm installs it with that.\n`)
   const only = { os: [os], cpu: [cpu], ...(os === 'linux' && { libc: [libc === 'gnu' ? 'glibc' : libc] }) }

@@ -38,7 +38,7 @@ sources: $(TOOLS)/.made ## build the source packages: sdist and crate
 # This includes the addons that were built on other machines.
 .PHONY: npm-packages
 npm-packages: ## pack the npm packages of the platforms that `make linux` has built
-	cp LICENSE-MIT LICENSE-APACHE bindings-node
+	cp LICENSE-* bindings-node
 	@mkdir -p $(PACKAGES)
 	cd bindings-node && npm pack --silent --ignore-scripts --pack-destination $(abspath $(PACKAGES))
 	QUORLOCK_PROFILE=$(PROFILE) node bindings-node/platforms.js $(PACKAGES)/quorlock-*.tgz $(PACKAGES)/npm

@@ -32,7 +32,8 @@
         <directory>${quorlock.root}</directory>
         <targetPath>META-INF</targetPath>
         <includes>
-          <include>LICENSE-*</include>
+          <include>LICENSE-APACHE</include>
+          <include>LICENSE-MIT</include>
         </includes>
       </resource>
     </resources>
