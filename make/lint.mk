@@ -40,3 +40,23 @@ test-workflows: setup-build ## check the GitHub workflows with actionlint
 	for file in .github/workflows/*.yml; do \
 	  PATH=$(abspath $(TARGET))/actionlint/bin:$$PATH actionlint $$file; echo "ok $$file"; \
 	done
+
+CARGO_DENY := $(TARGET)/cargo-deny/bin/cargo-deny --locked
+.PHONY: $(TARGET)/cargo-deny
+$(TARGET)/cargo-deny: setup-build
+	tools/conda.sh $@ 'cargo-deny ==0.19.0'
+
+.PHONY: test-dependencies advisories notices
+test-dependencies: $(TARGET)/cargo-deny ## check the licences, bans and sources of the Rust dependencies, and LICENSE-THIRD-PARTY
+	for check in licenses bans sources; do $(CARGO_DENY) check $$check; echo "ok cargo deny check $$check"; done
+	$(PYTHON) tools/notices.py | cmp - LICENSE-THIRD-PARTY || { echo "LICENSE-THIRD-PARTY is out of date: run make notices"; exit 1; }
+	@echo "ok LICENSE-THIRD-PARTY"
+
+# This is not in `make test-all`, because it needs GitHub, and its result changes without a commit.
+advisories: $(TARGET)/cargo-deny ## look up the Rust dependencies in the RustSec advisory database
+	$(CARGO_DENY) check advisories
+
+notices: ## regenerate LICENSE-THIRD-PARTY
+	@mkdir -p $(TARGET)
+	$(PYTHON) tools/notices.py >$(TARGET)/LICENSE-THIRD-PARTY
+	mv $(TARGET)/LICENSE-THIRD-PARTY .
