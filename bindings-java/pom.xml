@@ -7,11 +7,12 @@
   <artifactId>quorlock-parent</artifactId>
   <version>0.1.0</version>
   <packaging>pom</packaging>
+  <name>quorlock-parent</name>
   <description>Distributed locks with fencing tokens, fair waiting and automatic renewal</description>
 
   <licenses>
-    <license><name>MIT</name></license>
-    <license><name>Apache-2.0</name></license>
+    <license><name>MIT</name><url>https://opensource.org/license/mit</url></license>
+    <license><name>Apache-2.0</name><url>https://www.apache.org/licenses/LICENSE-2.0.txt</url></license>
   </licenses>
 
   <modules>
@@ -85,6 +86,14 @@
         <plugin>
           <artifactId>maven-install-plugin</artifactId>
           <version>3.2.0</version>
+        </plugin>
+        <plugin>
+          <artifactId>maven-source-plugin</artifactId>
+          <version>3.5.0</version>
+          <configuration>
+            <!-- The resources include the native libraries. -->
+            <excludeResources>true</excludeResources>
+          </configuration>
         </plugin>
         <plugin>
           <artifactId>maven-javadoc-plugin</artifactId>

@@ -27,12 +27,14 @@ $(DIST)/.jar: $(CORE) $(JAVA_SOURCES) $(LAST_INSTALLATION)
 
 # This includes the libraries that were built on other machines.
 .PHONY: java-packages
-java-packages: setup-java ## pack the jars with the libraries of the platforms that `make linux` has built
+java-packages: setup-java ## pack the jars, sources and POMs, with the libraries of the platforms that `make linux` has built
 	rm -rf $(TARGET)/java/natives/all
 	cd $(or $(CARGO_TARGET_DIR),$(TARGET)) && for triple in $$(ls -d *-*-*/$(PROFILE)/*quorlock_java.* | cut -d / -f 1 | uniq); do \
 	  $(CURDIR)/bindings-java/add_native.sh $$triple $$triple/$(PROFILE) $(abspath $(TARGET))/java/natives/all; \
 	done
-	$(call pack_jars,$(TARGET)/java/natives/all,$(PACKAGES)/java,package)
+	$(call pack_jars,$(TARGET)/java/natives/all,$(PACKAGES)/java,source:jar-no-fork package)
+	cp bindings-java/pom.xml $(PACKAGES)/java/quorlock-parent-$(VERSION).pom
+	for module in $(notdir $(wildcard bindings-java/quorlock*)); do cp bindings-java/$$module/pom.xml $(PACKAGES)/java/$$module-$(VERSION).pom; done
 
 .PHONY: lint-java
 lint-java: setup-java ## lint the Java package with clippy, Error Prone and NullAway

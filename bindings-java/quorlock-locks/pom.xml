@@ -9,6 +9,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorlock-locks</artifactId>
+  <name>quorlock-locks</name>
   <description>A reentrant java.util.concurrent.locks.Lock on quorlock</description>
 
   <!-- The tests are in spring-boot-tests. -->

@@ -9,6 +9,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorlock-shedlock</artifactId>
+  <name>quorlock-shedlock</name>
   <description>ShedLock's LockProvider on quorlock</description>
 
   <!-- The tests are in spring-boot-tests. -->

@@ -9,6 +9,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorlock-spring-boot-starter</artifactId>
+  <name>quorlock-spring-boot-starter</name>
   <description>Spring Boot starter for quorlock: a client, @WithLock, fenced transactions, metrics and a health indicator</description>
 
   <dependencyManagement>

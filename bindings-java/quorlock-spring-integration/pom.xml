@@ -9,6 +9,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorlock-spring-integration</artifactId>
+  <name>quorlock-spring-integration</name>
   <description>Spring Integration's LockRegistry on quorlock</description>
 
   <!-- The tests are in spring-boot-tests. -->

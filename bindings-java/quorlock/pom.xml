@@ -9,6 +9,7 @@
     <version>0.1.0</version>
   </parent>
   <artifactId>quorlock</artifactId>
+  <name>quorlock</name>
 
   <build>
     <resources>
