@@ -1,6 +1,7 @@
 # Builds the packages to publish, for every Linux target.
 
 PACKAGES := $(TARGET)/packages
+VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
 LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
 GNU = $(findstring gnu,$(TRIPLE))
@@ -44,6 +45,16 @@ npm-packages: ## pack the npm packages of the platforms that `make linux` has bu
 	QUORLOCK_PROFILE=$(PROFILE) node bindings-node/platforms.js $(PACKAGES)/quorlock-*.tgz $(PACKAGES)/npm
 	rm $(PACKAGES)/quorlock-*.tgz
 
+# zig cannot link glibc statically, so each processor's command is built on a machine of its own.
+.PHONY: command-archive
+command-archive: cli ## pack the static command of this machine into target/packages
+	tools/release/command_archive.sh $(DIST)/quorlock $(PACKAGES)/cli
+
+# The files are listed without their folders, as the release page has them.
+.PHONY: checksums
+checksums: ## write SHA256SUMS for the archives and jars in target/packages
+	cd $(PACKAGES) && sha256sum c/* cli/* java/*.jar | sed 's|  .*/|  |' >SHA256SUMS
+
 .PHONY: dist
 dist: setup-build wheel npm clib cli ## build all packages for this machine into target/dist/PROFILE
 	bindings-c/archive.sh $(TRIPLE) $(BUILT) $(DIST)
@@ -52,5 +63,5 @@ dist: setup-build wheel npm clib cli ## build all packages for this machine into
 .PHONY: dist-all
 dist-all: setup-arm ## build the release packages for every Linux target into target/packages
 	for triple in $(LINUX); do $(MAKE) linux TRIPLE=$$triple; done
-	$(MAKE) sources npm-packages java-packages
+	$(MAKE) command-archive sources npm-packages java-packages checksums
 	@cd $(PACKAGES) && du -h --apparent-size */*
