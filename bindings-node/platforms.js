@@ -1,6 +1,8 @@
 'use strict'
 // Creates the published packages from the tarball of `make npm`: `quorlock` without a native library, and one package per platform with
 // only the library, of which npm installs the matching one. It uses the release builds made with `--target`, and the tarball's own library.
+// If the manifest has `platformScope`, the platform packages are published in that scope, because npm's spam filter often rejects such names
+// without one. `quorlock` depends on them by aliases without the scope, so the loader and bundlers need not know it.
 // Usage: node platforms.js TARBALL FOLDER
 const { execFileSync } = require('node:child_process')
 const { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } = require('node:fs')
@@ -25,8 +27,9 @@ rmSync(folder, { recursive: true, force: true })
 mkdirSync(folder, { recursive: true })
 execFileSync('tar', ['-xzf', tarball, '-C', folder])
 const main = join(folder, 'package')
-const { scripts: _scripts, devDependencies: _devDependencies, ...manifest } = JSON.parse(readFileSync(join(main, 'package.json'), 'utf8'))
-const { version, license, type, engines } = manifest
+const source = JSON.parse(readFileSync(join(main, 'package.json'), 'utf8'))
+const { scripts: _scripts, devDependencies: _devDependencies, platformScope, ...manifest } = source
+const { version, license, repository, type, engines } = manifest
 
 /** @param {string} from @param {object} manifest */
 function pack(from, manifest) {
@@ -45,8 +48,9 @@ for (const [platform, triple] of Object.entries(triples)) {
     console.error(`no quorlock-${platform}: cargo build --profile ${profile} -p quorlock-node --target ${triple}`)
     continue
   }
-  const name = `quorlock-${platform}`
-  const own = join(folder, name)
+  const alias = `quorlock-${platform}`
+  const name = platformScope ? `${platformScope}/${alias}` : alias
+  const own = join(folder, alias)
   mkdirSync(own)
   copyFileSync(library, join(own, file))
   for (const text of ['LICENSE-MIT', 'LICENSE-APACHE', 'LICENSE-THIRD-PARTY']) copyFileSync(join(main, text), join(own, text))
@@ -55,8 +59,8 @@ for (const [platform, triple] of Object.entries(triples)) {
   const only = { os: [os], cpu: [cpu], ...(os === 'linux' && { libc: [libc === 'gnu' ? 'glibc' : libc] }) }
   if (os === 'win32') copyFileSync(join(__dirname, 'install_on_windows.js'), join(own, 'install.js'))
   const install = os === 'win32' && { files: [file, 'LICENSE-*', 'install.js'], scripts: { preinstall: 'node install.js' } }
-  pack(own, { name, version, description, license, type, main: file, files: [file, 'LICENSE-*'], engines, ...only, ...install })
+  pack(own, { name, version, description, license, repository, type, main: file, files: [file, 'LICENSE-*'], engines, ...only, ...install })
   rmSync(join(main, file), { force: true })
-  optionalDependencies[name] = version
+  optionalDependencies[alias] = platformScope ? `npm:${name}@${version}` : version
 }
 pack(main, { ...manifest, optionalDependencies })
