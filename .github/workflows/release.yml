@@ -5,12 +5,29 @@ on:
     tags: ["v*"]
 permissions:
   contents: read
+# Two runs for one tag would upload the same files.
+concurrency: release-${{ github.ref }}
+env:
+  QUORLOCK_REPOSITORY_URL: ${{ vars.QUORLOCK_REPOSITORY_URL }}
+  QUORLOCK_NPM_SCOPE: ${{ vars.QUORLOCK_NPM_SCOPE }}
+  QUORLOCK_MAVEN_GROUP: ${{ vars.QUORLOCK_MAVEN_GROUP }}
+  QUORLOCK_MAINTAINER: ${{ vars.QUORLOCK_MAINTAINER }}
 jobs:
   version:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
       - run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - name: Check the settings
+        run: |
+          python3 tools/release/configure.py .
+          # npm rejects a provenance statement from another repository.
+          here=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY
+          [ "$QUORLOCK_REPOSITORY_URL" = "$here" ] || { echo "QUORLOCK_REPOSITORY_URL is $QUORLOCK_REPOSITORY_URL, not $here"; exit 1; }
+
+  advisories:
+    needs: version
+    uses: ./.github/workflows/advisories.yml
 
   test-all:
     needs: version
@@ -35,6 +52,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
+      - run: python tools/release/configure.py .
       - run: pip wheel --no-deps --wheel-dir target/packages/python ./bindings-python
       - run: cargo build --release --target ${{ matrix.triple }} -p quorlock-node -p quorlock-java
         env: # unlike Python, Node does not ship VCRUNTIME140.dll
@@ -58,8 +76,18 @@ jobs:
             target/*/release/libquorlock_java.dylib
             target/*/release/quorlock_java.dll
 
+  # `make dist-all` builds the static command only for its own processor.
+  arm-command:
+    needs: version
+    runs-on: ubuntu-24.04-arm
+    steps:
+      - uses: actions/checkout@v5
+      - run: make command-archive PACKAGES=target/upload/packages
+      - uses: actions/upload-artifact@v4
+        with: { name: aarch64-command, path: target/upload, if-no-files-found: error }
+
   packages:
-    needs: elsewhere
+    needs: [elsewhere, arm-command]
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
@@ -69,30 +97,37 @@ jobs:
         with: { python-version: "3.11" }
       - uses: actions/download-artifact@v5
         with: { pattern: "{aarch64,x86_64}-*", path: target, merge-multiple: true }
+      - run: python tools/release/configure.py .
       - run: make dist-all
+      - run: pip install -r tools/release/requirements.txt
+      - run: python tools/release/publish.py target/packages --to tools/release/public.toml --check
       - uses: actions/upload-artifact@v4
         with: { name: packages, path: target/packages }
 
+  # After a failure, use "Re-run failed jobs". It keeps the packages, and publish.py skips those that are published.
   publish:
-    needs: [packages, test-all, platforms]
+    needs: [packages, test-all, platforms, advisories]
     runs-on: ubuntu-latest
     environment: release
     permissions:
       contents: write # the archives, at the tag's release
-      id-token: write # trusted publishing: no registry's token is kept here
+      id-token: write # trusted publishing on PyPI, npm and crates.io
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
-        with: { node-version: 24, registry-url: "https://registry.npmjs.org" }
+        with: { node-version: 24 }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.11" }
       - uses: actions/download-artifact@v5
         with: { name: packages, path: packages }
-      - uses: pypa/gh-action-pypi-publish@release/v1
-        with: { packages-dir: packages/python }
-      # The package that names the others comes last.
-      - run: for package in ./packages/npm/quorlock-{[a-z],[0-9]}*.tgz; do npm publish "$package"; done
+      - run: pip install -r tools/release/requirements.txt
+      # This stops the job until the first version has been published by hand. Its token lasts 30 minutes.
       - uses: rust-lang/crates-io-auth-action@v1
         id: crates
-      - run: cargo publish -p quorlock
-        env: { CARGO_REGISTRY_TOKEN: "${{ steps.crates.outputs.token }}" }
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes packages/c/* packages/java/*
-        env: { GH_TOKEN: "${{ github.token }}" }
+      - run: python tools/release/publish.py packages --to tools/release/public.toml
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}
+          GH_TOKEN: ${{ github.token }}
+          MAVEN_CENTRAL_TOKEN: ${{ secrets.MAVEN_CENTRAL_TOKEN }}
+          MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
+          MAVEN_GPG_PASSPHRASE: ${{ secrets.MAVEN_GPG_PASSPHRASE }}
