@@ -1,7 +1,7 @@
 # Installs what the other targets need: Debian packages, tools and servers.
 
 SETUP := @tools/setup.sh build
-ALL_GROUPS := redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian
+ALL_GROUPS := redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian gpg
 
 .PHONY: setup
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)
@@ -19,9 +19,19 @@ $(TOOLS)/.made: bindings-python/pyproject.toml
 	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check $$(grep -o 'maturin==[0-9.]*' $<)
 	touch $@
 
-$(TOOLS)/.twine: $(TOOLS)/.made
-	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check twine==7.0.0
+# Verdaccio and npm 12 need a newer Node.js than quorlock does.
+NEW_NODE := $(TARGET)/runtimes/node-24
+.PHONY: $(NEW_NODE)
+$(NEW_NODE): setup-build
+	tools/conda.sh $@ 'nodejs ==24.16.0'
+
+tests/release/node_modules/.made: tests/release/package-lock.json | $(NEW_NODE)
+	cd tests/release && PATH=$(abspath $(NEW_NODE))/bin:$$PATH npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
 	touch $@
+
+$(TARGET)/release-tools/.made: tests/release/requirements.txt tools/release/requirements.txt
+	tools/venv.sh $(@D) -r $<
+	@touch $@
 
 bindings-node/node_modules/.made: bindings-node/package-lock.json
 	@echo "== node tools into bindings-node/node_modules"

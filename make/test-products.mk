@@ -1,16 +1,26 @@
 # Tests of what users get: the packages, examples, demos and benchmark, and all languages together under faults.
 
-.PHONY: test-packages
-test-packages: setup-build $(TOOLS)/.twine wheel sources ## check the metadata and contents of the packages
-	$(TOOLS)/bin/twine check --strict $(DIST)/*.whl $(PACKAGES)/python/*.tar.gz
-	$(PYTHON) tests/packages.py $(DIST)/*.whl $(PACKAGES)/python/*.tar.gz $(PACKAGES)/rust/*.crate
+REHEARSED := $(TARGET)/release-check/packages
+.PHONY: release-check test-packages test-release
+release-check: test-packages test-release ## rehearse a release: build the packages, publish them on loopback, and install them by name
+
+# build.sh writes this file last.
+$(REHEARSED)/SHA256SUMS: $(wildcard $(shell git ls-files))
+	tests/release/build.sh
+
+test-packages: setup-java $(REHEARSED)/SHA256SUMS ## build the packages with the oldest supported toolchains, and check their contents
+	$(PYTHON) tests/packages.py $(REHEARSED)/python/* $(REHEARSED)/rust/*
+
+REHEARSAL_TOOLS := setup-redis setup-java setup-gpg testbed $(NEW_NODE) tests/release/node_modules/.made $(TARGET)/release-tools/.made
+test-release: $(REHEARSAL_TOOLS) $(REHEARSED)/SHA256SUMS ## publish those packages on loopback, install them by name, and run README's examples
+	$(TARGET)/release-tools/bin/python -m pytest -q --durations=5 tests/release
 
 .PHONY: test-examples
 test-examples: setup-redis setup-sqlite setup-tls setup-databases wheel npm testbed ## run every program in examples/, and the code blocks in README.md and docs/
 	$(PYTHON) examples/test.py
 
 .PHONY: test-git-url
-test-git-url: setup-redis testbed ## install each package from a git URL
+test-git-url: setup-redis testbed $(NEW_NODE) tests/release/node_modules/.made ## install each package from a git URL
 	tests/git_url.sh
 
 .PHONY: test-demo

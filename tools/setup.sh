@@ -27,6 +27,11 @@ for group in "$@"; do
         need redis-tools redis-cli --version
         ;;
     sqlite) need libsqlite3-dev pkg-config --exists sqlite3 ;;
+    gpg)
+        need gpg gpg --version
+        need gpg-agent gpg-agent --version
+        need gpgv gpgv --version
+        ;;
     tls) need openssl openssl version ;;
     databases)
         need postgresql sh -c 'ls /usr/lib/postgresql/*/bin/initdb || command -v initdb'

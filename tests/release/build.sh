@@ -1,0 +1,51 @@
+#!/bin/bash
+# Builds the packages of the rehearsal as the release workflow does, but only for this machine, and with the oldest toolchains
+# that README.md states. It works on a copy of the working tree, because configure.py edits the manifests.
+# The result is target/release-check/packages.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+root=$PWD
+work=$root/target/release-check
+triple=$(rustc -vV | sed -n 's/^host: //p')
+
+stated() { grep -oP -m 1 "$1" README.md || { echo "README.md states no version that matches $1" >&2 && false; }; }
+rust=$(stated 'with Rust \K\d+\.\d+')
+python=$(stated 'Python \K\d+\.\d+')
+node=$(stated 'Node\.js \K\d+\.\d+(?= or later)')
+java=$(stated 'Java \K\d+(?= or later)')
+tools/conda.sh target/oldest/rust "rust $rust.*"
+tools/conda.sh target/oldest/python "python ==$python.0"
+tools/conda.sh target/oldest/node "nodejs $node.*"
+tools/conda.sh target/oldest/java "openjdk $java.*"
+
+# The copy keeps its target folder, and its files keep their times, so a second run compiles only what has changed.
+mkdir -p "$work"/{tree,.cargo}
+find "$work/tree" -mindepth 1 -maxdepth 1 ! -name target -exec rm -rf {} +
+rm -rf "$work"/{packages,tree/target/dist}
+git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$work/tree"
+# For a few locks the core need not be optimized.
+echo 'profile.ci = { inherits = "dev", package.quorlock.opt-level = 0 }' >"$work/.cargo/config.toml"
+
+cd "$work/tree"
+git init --quiet --initial-branch=main
+git add --all
+unset CARGO_TARGET_DIR MAKEFLAGS
+PATH=$(printf '%s:' "$root"/target/oldest/{rust,python,node}/bin)$PATH
+export JAVA_HOME=$root/target/oldest/java/lib/jvm MAVEN_OPTS=-Dmaven.repo.local=$work/maven
+set -a
+. tests/release/settings.env
+set +a
+
+python3 tools/release/configure.py .
+build() { make PROFILE=ci PACKAGES="$work/packages" "$@"; }
+build wheel npm command-archive sources
+PYO3_BUILD_EXTENSION_MODULE=1 PYO3_CONFIG_FILE=$PWD/bindings-python/pyo3.txt cargo build --locked --profile ci -p quorlock-node -p quorlock-c -p quorlock-java
+
+# This takes the place of `make linux`, which would compile everything again with zig. test-musl and test-arm64 run its packages.
+mkdir -p "target/$triple"
+ln -sfn ../ci "target/$triple/ci"
+cp target/dist/ci/*.whl "$work/packages/python"
+bindings-c/archive.sh "$triple" target/ci "$work/packages/c"
+
+build npm-packages java-packages checksums
+echo "ok built with $(rustc --version), $(python3 --version), Node.js $(node --version) and $("$JAVA_HOME/bin/javac" --version)"
