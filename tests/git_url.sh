@@ -40,7 +40,10 @@ import { Client } from 'quorlock'
 import 'quorlock/sql'
 await new Client('$server').withLock('first', () => console.log('held'))
 END
-(cd "$work/node" && QUORLOCK_PROFILE=ci npm install --loglevel=error --no-audit --no-fund "git+$url")
+# npm 12 is the strictest about git dependencies and their scripts.
+echo allow-git=root >"$work/node/.npmrc"
+npm12=(env "PATH=$PWD/tests/release/node_modules/.bin:$PWD/target/runtimes/node-24/bin:$PATH" npm)
+(cd "$work/node" && QUORLOCK_PROFILE=ci "${npm12[@]}" install --loglevel=error --no-audit --no-fund "git+$url")
 passes 'npm install' node "$work/node/first.mjs"
 
 python3 -m venv "$work/python"
