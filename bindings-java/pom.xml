@@ -89,7 +89,8 @@
         </plugin>
         <plugin>
           <artifactId>maven-source-plugin</artifactId>
-          <version>3.5.0</version>
+          <!-- The last version that runs on Maven 3.8. -->
+          <version>3.4.0</version>
           <configuration>
             <!-- The resources include the native libraries. -->
             <excludeResources>true</excludeResources>
