@@ -32,6 +32,8 @@ git add --all
 unset CARGO_TARGET_DIR MAKEFLAGS
 PATH=$(printf '%s:' "$root"/target/oldest/{rust,python,node}/bin)$PATH
 export JAVA_HOME=$root/target/oldest/java/lib/jvm MAVEN_OPTS=-Dmaven.repo.local=$work/maven
+# conda-forge's JDK does not know a CA that was added to this machine, such as that of a company's mirror.
+[ ! -e /etc/ssl/certs/java/cacerts ] || MAVEN_OPTS+=" -Djavax.net.ssl.trustStore=/etc/ssl/certs/java/cacerts"
 set -a
 . tests/release/settings.env
 set +a

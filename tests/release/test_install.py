@@ -52,7 +52,7 @@ def project(tmp_path: Path) -> Iterator[Project]:
     tools, folder = tmp_path / "bin", tmp_path / "project"
     tools.mkdir()
     folder.mkdir()
-    for name in ("sh", "echo", "env", "sha256sum", "dirname", "uname", "ls", "expr", "tr", "basename"):
+    for name in ("sh", "echo", "env", "sha256sum"):
         (tools / name).symlink_to(shutil.which(name))
     with contextlib.closing(Bed()) as bed:
         yield Project(folder, tools, bed.server())
@@ -124,9 +124,8 @@ def test_the_jar(project: Project, released: Rehearsal, artifact: str) -> None:
       <dependencies><dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId><version>{VERSION}</version></dependency></dependencies>
     </project>"""
     project.write("pom.xml", pom)
-    project.env["JAVA_HOME"] = str(java)
     options = ["--batch-mode", "--strict-checksums", f"-Dmaven.repo.local={WORK / 'maven'}", "-Dmdep.outputFile=classpath"]
-    project.run(shutil.which("mvn"), *options, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath")
+    run("mvn", *options, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath", cwd=project.folder)
     assert ".jar>rehearsal=" in (cached / f"quorlock/{VERSION}/_remote.repositories").read_text()
     project.acquires(java / "bin/java", "-cp", (project.folder / "classpath").read_text(), project.example("java", "Orders.java"))
 
