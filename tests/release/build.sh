@@ -29,6 +29,7 @@ echo 'profile.ci = { inherits = "dev", package.quorlock.opt-level = 0 }' >"$work
 cd "$work/tree"
 git init --quiet --initial-branch=main
 git add --all
+git -c user.name=Rehearsal -c user.email=rehearsal@example.invalid commit --quiet --no-gpg-sign --no-verify --message=Rehearsal
 unset CARGO_TARGET_DIR MAKEFLAGS
 PATH=$(printf '%s:' "$root"/target/oldest/{rust,python,node}/bin)$PATH
 export JAVA_HOME=$root/target/oldest/java/lib/jvm MAVEN_OPTS=-Dmaven.repo.local=$work/maven
