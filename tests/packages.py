@@ -3,6 +3,7 @@ import re
 import sys
 import tarfile
 import zipfile
+from pathlib import Path
 
 LICENCES = {"LICENSE-MIT", "LICENSE-APACHE"}
 # By the end of a package's name: what has to be there, and what may be.
@@ -14,10 +15,10 @@ EXPECTED = {
     ".tar.gz": (
         {"Cargo.lock", "build_backend.py", "core/src/lib.rs", "bindings-python/src/lib.rs", "workspace-hack/Cargo.toml"} | LICENCES,
         r"(PKG-INFO|README\.md|LICENSE-[\w-]+|(Cargo|pyproject)\.\w+|build_backend\.py)"
-        r"|(core|cli|bindings-python|workspace-hack)/([\w.-]+|src/.+\.(rs|lua|sql))|python/quorlock/(compat/)?\w+\.(py|pyi|typed)"
+        r"|(core|cli|bindings-python|workspace-hack)/([\w.-]+|src/.+\.(rs|lua|sql|txt))|python/quorlock/(compat/)?\w+\.(py|pyi|typed)"
         r"|python/_quorlock_command/__init__\.py",
     ),
-    ".crate": ({"Cargo.toml", "src/lib.rs"} | LICENCES, r"Cargo\..+|README\.md|\.cargo_vcs_info\.json|LICENSE-\w+|src/.+\.(rs|lua|sql)"),
+    ".crate": ({"Cargo.toml", "src/lib.rs"} | LICENCES, r"Cargo\..+|README\.md|\.cargo_vcs_info\.json|LICENSE-\w+|src/.+\.(rs|lua|sql|txt)"),
 }
 
 
@@ -33,7 +34,7 @@ for package in sys.argv[1:]:
     if package.endswith(".whl"):
         if "-cp311-abi3-" not in package:
             sys.exit(f"{package}: one wheel is to do for every Python from 3.11 on")
-        needed = needed | {f"quorlock-{package.split('-')[1]}.dist-info/licenses/{name}" for name in LICENCES | {"LICENSE-THIRD-PARTY"}}
+        needed = needed | {f"quorlock-{Path(package).name.split('-')[1]}.dist-info/licenses/{name}" for name in LICENCES | {"LICENSE-THIRD-PARTY"}}
     if missing := needed - names:
         sys.exit(f"{package} lacks {sorted(missing)}")
     if strange := [name for name in names if not re.fullmatch(allowed, name)]:
