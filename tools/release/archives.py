@@ -1,5 +1,6 @@
 """Reads the package files of a release."""
 
+import functools
 import json
 import tarfile
 import tomllib
@@ -16,11 +17,12 @@ def tar_members(file: IO[bytes]) -> dict[str, bytes]:
         return {member.name.partition("/")[2]: content.read() for member in archive if member.isfile() and (content := archive.extractfile(member))}
 
 
+@functools.cache
 def members(path: Path) -> dict[str, bytes]:
     try:
         if path.suffix in (".whl", ".jar"):
             with zipfile.ZipFile(path) as archive:
-                return {name: archive.read(name) for name in archive.namelist()}
+                return {name: archive.read(name) for name in archive.namelist() if not name.endswith("/")}
         with path.open("rb") as file:
             return tar_members(file)
     except (OSError, EOFError, tarfile.TarError, zipfile.BadZipFile) as error:
