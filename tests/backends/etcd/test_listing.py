@@ -49,6 +49,16 @@ def test_locks_share_a_transaction_but_not_their_entries(
 
 
 @pytest.mark.slow
+def test_a_server_with_a_low_limit_on_operations_lists_all_locks(
+    start_server: Callable[..., Etcd], connect: Callable[..., quorlock.Client], start: Start
+) -> None:
+    etcd = start_server("--max-txn-ops=32")
+    client = connect(etcd.url)
+    leases = [client.acquire(f"orders/{number}") for number in range(40)]
+    assert {lock["name"]: lock["fence"] for lock in listed(start, etcd.url)} == {lease.name: lease.fence for lease in leases}
+
+
+@pytest.mark.slow
 def test_a_released_lock_that_a_restart_has_prolonged_is_not_listed(
     start_server: Callable[[], Etcd], connect: Callable[..., quorlock.Client], start: Start
 ) -> None:

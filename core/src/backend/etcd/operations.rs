@@ -194,7 +194,14 @@ impl DatabaseSession for Etcd {
     }
 
     async fn inspect_all(&self, keys: &[String]) -> DbResult<Vec<Snapshot>> {
-        let states = try_join_all(keys.chunks(LOCKS_PER_TXN).map(|keys| self.states(keys)).collect::<Vec<_>>()).await?;
+        let batches = keys.chunks(LOCKS_PER_TXN).map(|keys| self.states(keys));
+        let states = match try_join_all(batches.collect::<Vec<_>>()).await {
+            // The server's `--max-txn-ops` may be below the default.
+            Err(error) if error.permanent => {
+                return try_join_all(keys.iter().map(|key| self.inspect(key)).collect::<Vec<_>>()).await;
+            }
+            states => states?,
+        };
         let snapshots = keys.iter().zip(states.into_iter().flatten()).map(|(key, state)| async move {
             // Only the read of a single lock deletes a holder that is overdue.
             let may_be_overdue = state.prolonged().next().is_some();
