@@ -63,7 +63,7 @@ impl PlainLock {
             handle.require(Capability::DropIns, "a drop-in replacement")?;
         }
         if !(1..=MAX_NAMES).contains(&names.len()) {
-            let count = format_args!("{} of them", names.len());
+            let count = format!("{} of them", names.len());
             return Err(Error::invalid("names", count, format!("must be from 1 to {MAX_NAMES}")));
         }
         let mut locks: Vec<(String, Keys)> = Vec::new();
