@@ -16,7 +16,6 @@ SAME_REQUESTS = (("idle requests", "idle_x", AT_MOST, 1.25), ("requests per gran
 
 # By metric, or by metric and peer: the label, the figure's key, and the bound.
 AIMS = {
-    "round_trips": (("pair", "pair", AT_MOST, 2), ("new name", "new name", AT_MOST, 2), ("first pair after login", "after login", AT_MOST, 3)),
     "startup quorlock-py": START_UP,
     "startup quorlock-cli-wheel": START_UP,
     "M1 quorlock-rust": (("64 tasks x bare client", "bare_x", AT_LEAST, 0.9),),

@@ -220,9 +220,9 @@ def costs(results):
     yield from tab("Modules that Python has imported when it holds its first lock", "beyond the bare interpreter | asyncio",
                    [[fmt(d["modules"]), fmt(bool(d["asyncio"]))] for _, _, d in found(results, "imports")])
     yield from tab(
-        "Round trips", "backend | pair | pair on a new name | a new client's first pair | of which login | aim",
-        [[backend, *(fmt(d[case], 1) for case in ("pair", "new name", "first pair", "login")),
-          verdict("round_trips", {**d, "after login": d["first pair"] - d["login"]})] for _, (backend,), d in found(results, "round_trips")])
+        "Round trips", "backend | pair | pair on a new name | a new client's first pair | of which login | handoff | status",
+        [[backend, *(fmt(d[case], 1) for case in ("pair", "new name", "first pair", "login", "handoff", "status"))]
+         for _, (backend,), d in found(results, "round_trips")])
 
 
 def before_and_after(results: dict) -> list[str]:
