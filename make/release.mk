@@ -47,8 +47,9 @@ npm-packages: ## pack the npm packages of the platforms that `make linux` has bu
 
 # zig cannot link glibc statically, so each processor's command is built on a machine of its own.
 .PHONY: command-archive
-command-archive: cli ## pack the static command of this machine into target/packages
-	tools/release/command_archive.sh $(DIST)/quorlock $(PACKAGES)/cli
+command-archive: ## pack the static command for any Linux with this processor into target/packages
+	QUORLOCK_BUILD_WITHOUT_NSS=1 $(MAKE) cli DIST=$(DIST)/any-linux
+	tools/release/command_archive.sh $(DIST)/any-linux/quorlock $(PACKAGES)/cli
 
 # The files are listed without their folders, as the release page has them.
 .PHONY: checksums

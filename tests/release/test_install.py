@@ -163,6 +163,15 @@ def test_the_static_command(project: Project, released: Rehearsal) -> None:
     project.runs_a_job(folder / "quorlock")
 
 
+def test_the_static_command_ignores_the_nss_modules_of_the_machine(project: Project, released: Rehearsal) -> None:
+    command = download(project, released, "quorlock-cli-*") / "quorlock"
+    config = project.folder / project.write("nsswitch.conf", "hosts: myhostname_of_another_glibc\n")
+    isolated = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--mount"]
+    script = 'mount --bind "$0" /etc/nsswitch.conf && exec "$@"'
+    url = project.url.replace("127.0.0.1", "localhost")
+    assert run(*isolated, "sh", "-c", script, config, command, "run", "backup", "--url", url, "--", "echo", "held") == "held\n"
+
+
 def test_the_c_archive(project: Project, released: Rehearsal) -> None:
     prefix = download(project, released, f"quorlock-{VERSION}-{released.triple}.tar.gz")
     flags = run("pkg-config", "--cflags", "--libs", "quorlock", env=os.environ | {"PKG_CONFIG_PATH": str(prefix / "lib/pkgconfig")}).split()
