@@ -24,7 +24,8 @@
     </dependencies>
   </dependencyManagement>
 
-  <!-- The tests are in starter-tests. An application's own Spring Boot version replaces the one here. -->
+  <!-- The tests are in starter-tests. An application's own Spring Boot version replaces the one here.
+       Maven Central does not read the BOM, so each dependency repeats its version from there. -->
   <dependencies>
     <dependency>
       <groupId>quorlock</groupId>
@@ -39,31 +40,37 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-autoconfigure</artifactId>
+      <version>${spring-boot-3.version}</version>
     </dependency>
     <dependency>
       <groupId>org.springframework</groupId>
       <artifactId>spring-tx</artifactId>
+      <version>6.2.19</version>
     </dependency>
 
     <!-- Each of these enables a feature if the application has it. -->
     <dependency>
       <groupId>org.springframework</groupId>
       <artifactId>spring-orm</artifactId>
+      <version>6.2.19</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>org.hibernate.orm</groupId>
       <artifactId>hibernate-core</artifactId>
+      <version>6.6.53.Final</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>io.micrometer</groupId>
       <artifactId>micrometer-core</artifactId>
+      <version>1.15.12</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-actuator</artifactId>
+      <version>${spring-boot-3.version}</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -75,6 +82,7 @@
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
+      <version>2.21</version>
       <scope>provided</scope>
     </dependency>
     <dependency>

@@ -10,6 +10,7 @@
   </parent>
   <artifactId>quorlock</artifactId>
   <name>quorlock</name>
+  <description>Distributed locks with fencing tokens, fair waiting and automatic renewal</description>
 
   <build>
     <resources>

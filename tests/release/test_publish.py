@@ -2,6 +2,7 @@
 
 import gzip
 import io
+import re
 import shutil
 import subprocess
 import sys
@@ -87,9 +88,13 @@ def test_packages_that_break_a_rule_are_refused(shared_registries: Rehearsal, pa
     (packages / f"java/quorlock-locks-{VERSION}-sources.jar").unlink()
     pom = packages / f"java/quorlock-{VERSION}.pom"
     pom.write_text(pom.read_text().replace("<name>quorlock</name>", ""))
+    starter = packages / f"java/quorlock-spring-boot-starter-{VERSION}.pom"
+    starter.write_text(re.sub(r"<description>.*|(?<=spring-tx</artifactId>)\s*<version>.*", "", starter.read_text()))
     assert_refused(
         shared_registries,
         shared_registries.publish(packages=packages),
+        f"{starter.name}: it has no description",
+        f"{starter.name}: its dependency spring-tx has no version",
         ".whl: it lacks LICENSE-THIRD-PARTY",
         "PyPI accepts only manylinux",
         "crates.io allows five words",

@@ -16,6 +16,7 @@ from settings import Settings
 Problems = Iterator[str]
 LICENCES = ("LICENSE-MIT", "LICENSE-APACHE", "LICENSE-THIRD-PARTY")
 MEGABYTE = 1024 * 1024
+POM = {"": "http://maven.apache.org/POM/4.0.0"}
 # For each target: its wheel tag, its npm platform, and its folder in the jar.
 PLATFORMS = {
     "x86_64-unknown-linux-gnu": ("manylinux*_x86_64", "linux-x64-gnu", "linux-x86_64"),
@@ -104,9 +105,13 @@ def maven(packages: Path, version: str, settings: Settings) -> Problems:
     """Signatures and checksums are added during the upload."""
     for path in sorted(packages.glob("java/*.pom")):
         pom = ElementTree.parse(path)
-        required = ["name"]
+        # Central does not reliably look up a description in the parent, or a version in a BOM.
+        required = ["name", "description"]
+        for dependency in pom.iterfind("dependencies/dependency", POM):
+            if not dependency.findtext("version", namespaces=POM):
+                yield f"{path.name}: its dependency {dependency.findtext('artifactId', namespaces=POM)} has no version"
         if path.name == f"quorlock-parent-{version}.pom":
-            required += ["description", "licenses/license/name", "licenses/license/url", "scm/connection"]
+            required += ["licenses/license/name", "licenses/license/url", "scm/connection"]
             wanted = {"groupId": settings.maven_group, "version": version, "developers/developer/name": settings.maintainer}
             wanted |= dict.fromkeys(("url", "scm/url"), settings.repository_url)
         else:
@@ -116,7 +121,7 @@ def maven(packages: Path, version: str, settings: Settings) -> Problems:
                 jar = path.with_name(f"{path.stem}{classifier}.jar")
                 if not jar.exists() or not any(name.endswith(suffix) for name in members(jar)):
                     yield f"{jar.name} is missing, or has no {suffix} file"
-        found = {field: pom.findtext(field, namespaces={"": "http://maven.apache.org/POM/4.0.0"}) for field in [*required, *wanted]}
+        found = {field: pom.findtext(field, namespaces=POM) for field in [*required, *wanted]}
         yield from (f"{path.name}: it has no {field}" for field in required if not found[field])
         for field, value in wanted.items():
             yield from expect(path, field, found[field], value)
