@@ -121,9 +121,10 @@ jobs:
       - uses: actions/download-artifact@v5
         with: { name: packages, path: packages }
       - run: pip install -r tools/release/requirements.txt
-      # This stops the job until the first version has been published by hand. Its token lasts 30 minutes.
+      # This fails until the first version has been published by hand, which should follow Maven Central's validation. Its token lasts 30 minutes.
       - uses: rust-lang/crates-io-auth-action@v1
         id: crates
+        continue-on-error: true
       - run: python tools/release/publish.py packages --to tools/release/public.toml
         env:
           CARGO_REGISTRY_TOKEN: ${{ steps.crates.outputs.token }}

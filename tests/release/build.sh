@@ -39,6 +39,8 @@ set -a
 . tests/release/settings.env
 set +a
 
+# The owner rewrites this sentence before the first release.
+sed -i 's/The package is not published yet\. //' bindings-{python,node}/README.md
 python3 tools/release/configure.py .
 build() { make PROFILE=ci PACKAGES="$work/packages" "$@"; }
 build wheel npm command-archive sources

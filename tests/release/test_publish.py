@@ -80,6 +80,7 @@ def test_packages_that_were_built_with_other_settings_are_refused(shared_registr
 def test_packages_that_break_a_rule_are_refused(shared_registries: Rehearsal, packages: Path) -> None:
     [wheel], [platform], [command] = (list(packages.glob(pattern)) for pattern in ("python/*.whl", "npm/*-linux-*", "cli/*"))
     rewrite(wheel, "LICENSE-THIRD-PARTY", b"", None)
+    rewrite(wheel, "METADATA", b"Requires Python", b"The package is not published yet. Requires Python")
     wheel.rename(wheel.with_name(wheel.name.partition("manylinux")[0] + "linux_x86_64.whl"))
     rewrite(packages / f"rust/quorlock-{VERSION}.crate", "Cargo.toml", b'"redlock",', b'"redlock", "sixth",')
     rewrite(packages / f"java/quorlock-{VERSION}.jar", ".so", b"", None)
@@ -96,6 +97,7 @@ def test_packages_that_break_a_rule_are_refused(shared_registries: Rehearsal, pa
         f"{starter.name}: it has no description",
         f"{starter.name}: its dependency spring-tx has no version",
         ".whl: it lacks LICENSE-THIRD-PARTY",
+        '.whl: its README says "not published yet"',
         "PyPI accepts only manylinux",
         "crates.io allows five words",
         f"it has no library for {shared_registries.triple}",

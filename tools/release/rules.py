@@ -44,6 +44,12 @@ def licences(path: Path) -> Problems:
     yield from (f"{path.name}: it lacks {name}" for name in LICENCES if name not in present)
 
 
+def description(path: Path, text: bytes) -> Problems:
+    """The registry's page for a version cannot be edited."""
+    if b"not published yet" in text:
+        yield f'{path.name}: its README says "not published yet"'
+
+
 def completeness(packages: Path, version: str, targets: list[str]) -> Problems:
     """The build only warns about a missing platform, and a published version cannot get one later."""
     jar = packages / f"java/quorlock-{version}.jar"
@@ -69,6 +75,7 @@ def pypi(packages: Path, version: str, settings: Settings) -> Problems:
         metadata = email.message_from_bytes(text)
         yield from expect(path, "Version", str(Version(metadata["Version"])), str(Version(version)))
         yield from expect(path, "Project-URL", metadata["Project-URL"], f"Repository, {settings.repository_url}")
+        yield from description(path, text)
         yield from size_limit(path, 100)
         yield from licences(path)
         if "-linux_" in path.name:
@@ -84,6 +91,7 @@ def npm(packages: Path, version: str, settings: Settings) -> Problems:
         yield from expect(path, "repository.url", manifest.get("repository", {}).get("url"), f"git+{settings.repository_url}.git")
         yield from licences(path)
         if manifest["name"] == "quorlock":
+            yield from description(path, members(path)["README.md"])
             aliases = {name.rpartition("/")[2]: f"npm:{name}@{version}" for name in platforms}
             yield from expect(path, "optionalDependencies", manifest.get("optionalDependencies"), aliases)
         else:
