@@ -664,7 +664,8 @@ static void versions_and_names_are_those_of_the_header(void) {
     char version[40];
     snprintf(version, sizeof version, "%d.%d.%d", QUORLOCK_VERSION_MAJOR, QUORLOCK_VERSION_MINOR,
              QUORLOCK_VERSION_PATCH);
-    CHECK(strcmp(version, QUORLOCK_VERSION) == 0 && strcmp(quorlock_version(), version) == 0);
+    CHECK(strcspn(QUORLOCK_VERSION, "-") == strlen(version) && strncmp(version, QUORLOCK_VERSION, strlen(version)) == 0);
+    CHECK(strcmp(quorlock_version(), QUORLOCK_VERSION) == 0);
     const char *names[] = {"ok",      "busy",    "lost",   "unavailable", "stale",    "conflict",
                            "refused", "invalid", "closed", "internal",    "cancelled"};
     for (int i = 0; i <= QUORLOCK_CANCELLED; i++) CHECK(strcmp(quorlock_status_name(i), names[i]) == 0);
