@@ -80,9 +80,11 @@ def test_the_annotations_of_the_async_classes_can_be_evaluated() -> None:
     assert typing.get_type_hints(quorlock.AsyncClient.inspect)["return"] is quorlock.LockInfo
 
 
-def test_the_command_does_not_import_the_python_api() -> None:
+def test_the_command_does_not_import_the_python_api_until_it_is_used() -> None:
     code = """
         import sys, _quorlock_command
         print(_quorlock_command.main(), {"logging", "quorlock._sync"} & sys.modules.keys())
+        from quorlock import Client
+        print(Client.__name__)
     """
-    assert output_of(code, "--version").endswith("0 set()")
+    assert output_of(code, "--version").endswith("0 set()\nClient")
