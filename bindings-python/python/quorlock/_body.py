@@ -4,7 +4,6 @@ import concurrent.futures
 import functools
 import inspect
 import logging
-import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from types import AsyncGeneratorType, CoroutineType, FunctionType, GeneratorType, MethodType
 from typing import Any, TypeVar
@@ -88,7 +87,8 @@ def has_run(returned: T, body: Callable[..., Any], *, awaited: bool = False, com
             advice = "iterate over it in the body" if generator is value else "lock inside the context manager"
             raise InvalidArgumentError(f"body returned {excerpt(value)}, which has not run: {advice}")
         is_pending = True
-    elif issubclass(kind, (concurrent.futures.Future, getattr(sys.modules.get("asyncio"), "Future", ()))):
+    # `asyncio.isfuture` looks for the same attribute.
+    elif issubclass(kind, concurrent.futures.Future) or hasattr(kind, "_asyncio_future_blocking"):
         is_pending = not value.done()
     elif kind in (FunctionType, MethodType, functools.partial):
         is_pending = commits
