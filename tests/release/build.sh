@@ -8,11 +8,11 @@ root=$PWD
 work=$root/target/release-check
 triple=$(rustc -vV | sed -n 's/^host: //p')
 
-stated() { grep -oP -m 1 "$1" README.md || { echo "README.md states no version that matches $1" >&2 && false; }; }
-rust=$(stated 'with Rust \K\d+\.\d+')
-python=$(stated 'Python \K\d+\.\d+')
-node=$(stated 'Node\.js \K\d+\.\d+(?= or later)')
-java=$(stated 'Java \K\d+(?= or later)')
+stated() { grep -oP "^The oldest supported versions are.* $1 \K\d+(\.\d+)?" README.md || { echo "README.md states no oldest version of $1" >&2 && false; }; }
+rust=$(stated Rust)
+python=$(stated Python)
+node=$(stated Node.js)
+java=$(stated Java)
 tools/conda.sh target/oldest/rust "rust $rust.*"
 tools/conda.sh target/oldest/python "python ==$python.0"
 tools/conda.sh target/oldest/node "nodejs $node.*"
