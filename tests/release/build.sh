@@ -39,8 +39,10 @@ set -a
 . tests/release/settings.env
 set +a
 
-# The owner rewrites this sentence before the first release.
-sed -i 's/The package is not published yet\. //' bindings-{python,node}/README.md
+# The owner rewrites these instructions before the first release.
+instructions='/not published yet/,/^```$/'
+sed -i "$instructions c pip install quorlock" bindings-python/README.md
+sed -i "$instructions c npm install quorlock" bindings-node/README.md
 python3 tools/release/configure.py .
 build() { make PROFILE=ci PACKAGES="$work/packages" "$@"; }
 build wheel npm command-archive sources

@@ -80,7 +80,9 @@ def test_packages_that_were_built_with_other_settings_are_refused(shared_registr
 def test_packages_that_break_a_rule_are_refused(shared_registries: Rehearsal, packages: Path) -> None:
     [wheel], [platform], [command] = (list(packages.glob(pattern)) for pattern in ("python/*.whl", "npm/*-linux-*", "cli/*"))
     rewrite(wheel, "LICENSE-THIRD-PARTY", b"", None)
-    rewrite(wheel, "METADATA", b"Requires Python", b"The package is not published yet. Requires Python")
+    rewrite(wheel, "METADATA", b"pip install quorlock", b"The package is not published yet.")
+    rewrite(packages / f"npm/quorlock-{VERSION}.tgz", "README.md", b"npm install quorlock", b"Build it from a clone.")
+    rewrite(packages / f"rust/quorlock-{VERSION}.crate", "README.md", b"Requires Rust", b"It is not published yet. Requires Rust")
     wheel.rename(wheel.with_name(wheel.name.partition("manylinux")[0] + "linux_x86_64.whl"))
     rewrite(packages / f"rust/quorlock-{VERSION}.crate", "Cargo.toml", b'"redlock",', b'"redlock", "sixth",')
     rewrite(packages / f"java/quorlock-{VERSION}.jar", ".so", b"", None)
@@ -98,6 +100,9 @@ def test_packages_that_break_a_rule_are_refused(shared_registries: Rehearsal, pa
         f"{starter.name}: its dependency spring-tx has no version",
         ".whl: it lacks LICENSE-THIRD-PARTY",
         '.whl: its README says "not published yet"',
+        '.whl: its README does not say "pip install quorlock"',
+        '.tgz: its README does not say "npm install quorlock"',
+        '.crate: its README says "not published yet"',
         "PyPI accepts only manylinux",
         "crates.io allows five words",
         f"it has no library for {shared_registries.triple}",

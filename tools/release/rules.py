@@ -44,10 +44,12 @@ def licences(path: Path) -> Problems:
     yield from (f"{path.name}: it lacks {name}" for name in LICENCES if name not in present)
 
 
-def description(path: Path, text: bytes) -> Problems:
+def description(path: Path, text: bytes, install_command: str = "") -> Problems:
     """The registry's page for a version cannot be edited."""
     if b"not published yet" in text:
         yield f'{path.name}: its README says "not published yet"'
+    if install_command.encode() not in text:
+        yield f'{path.name}: its README does not say "{install_command}"'
 
 
 def completeness(packages: Path, version: str, targets: list[str]) -> Problems:
@@ -75,7 +77,7 @@ def pypi(packages: Path, version: str, settings: Settings) -> Problems:
         metadata = email.message_from_bytes(text)
         yield from expect(path, "Version", str(Version(metadata["Version"])), str(Version(version)))
         yield from expect(path, "Project-URL", metadata["Project-URL"], f"Repository, {settings.repository_url}")
-        yield from description(path, text)
+        yield from description(path, text, "pip install quorlock")
         yield from size_limit(path, 100)
         yield from licences(path)
         if "-linux_" in path.name:
@@ -91,7 +93,7 @@ def npm(packages: Path, version: str, settings: Settings) -> Problems:
         yield from expect(path, "repository.url", manifest.get("repository", {}).get("url"), f"git+{settings.repository_url}.git")
         yield from licences(path)
         if manifest["name"] == "quorlock":
-            yield from description(path, members(path)["README.md"])
+            yield from description(path, members(path)["README.md"], "npm install quorlock")
             aliases = {name.rpartition("/")[2]: f"npm:{name}@{version}" for name in platforms}
             yield from expect(path, "optionalDependencies", manifest.get("optionalDependencies"), aliases)
         else:
@@ -102,6 +104,7 @@ def crates(packages: Path, version: str, settings: Settings) -> Problems:
     path = packages / f"rust/quorlock-{version}.crate"
     package = crate_manifest(members(path))["package"]
     yield from expect(path, "repository", package.get("repository"), settings.repository_url)
+    yield from description(path, members(path).get("README.md", b""))
     yield from size_limit(path, 10)
     yield from (f"{path.name}: it has no {field}" for field in ("description", "license", "readme") if not package.get(field))
     keywords = package.get("keywords", [])
