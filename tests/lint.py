@@ -57,6 +57,12 @@ for path, pattern in {
     "bindings-java/quorlock/src/main/java/quorlock/Client.java": r'VERSION = "(.+?)"',
     "include/quorlock.h": r'#define QUORLOCK_VERSION "(.+?)"',
     "CHANGELOG.md": r"^## (\S+)",
+    "README.md": r":quorlock:(\d.*?)`",
+    "examples/node/package.json": r'"quorlock": "(.+?)"',
+    **dict.fromkeys(
+        ["docs/java.md", "docs/frameworks/spring.md", "examples/shop/pom.xml", *ROOT.glob("bindings-java/*/pom.xml")],
+        r"<artifactId>quorlock[\w-]*</artifactId>\s*<version>(.+?)</version>",
+    ),
 }.items():
     found = re.search(pattern, (ROOT / path).read_text(), re.M)
     check(found and found[1] == version, f"{path} has version {found and found[1]}, not {version}")
