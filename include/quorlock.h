@@ -2706,7 +2706,7 @@ quorlock_status quorlock_set_log(quorlock_log_fn callback,
                                  void *user);
 
 /**
- * Returns the library's version as "MAJOR.MINOR.PATCH". QUORLOCK_VERSION is the header's version.
+ * Returns the library's version, such as "1.2.3" or "1.2.3-rc.1". QUORLOCK_VERSION is the header's version.
  */
 const char *quorlock_version(void);
 
