@@ -28,8 +28,9 @@ def edit(files, name, old, new):
 
 
 def mutated_sources():
-    paths = [path for folder in ("core", "tests/sim") for path in (ROOT / folder).rglob("*") if path.suffix in (".rs", ".lua", ".toml", ".md")]
-    files = {str(path.relative_to(ROOT)): path.read_text() for path in paths}
+    listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "core", "tests/sim"]
+    names = subprocess.check_output(listing, cwd=ROOT, text=True).splitlines()
+    files = {name: (ROOT / name).read_text() for name in names if (ROOT / name).exists()}
     for name, mutant in MUTANTS.items():
         for file, old, new in mutant["edits"]:
             on = f'(MUTANT == "{name}")' if file.endswith(".lua") else f'(*crate::MUTANT == "{name}")'
