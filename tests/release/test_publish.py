@@ -185,7 +185,7 @@ def test_published_files_with_other_content_are_reported(released: Rehearsal, pa
         ("maven", f"java/quorlock-{VERSION}-sources.jar"): "Client.java",
         ("crates", "rust/*"): "src/lib.rs",
         ("pypi", "python/*.tar.gz"): "README.md",
-        ("npm", f"npm/quorlock-{VERSION}.tgz"): "README.md",
+        ("npm", f"npm/quorlock-{VERSION}.tgz"): "index.d.ts",
         ("github", f"java/quorlock-{VERSION}-javadoc.jar"): "index.html",
     }
     for (_, pattern), member in changes.items():
