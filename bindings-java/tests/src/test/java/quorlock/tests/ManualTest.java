@@ -69,6 +69,8 @@ class ManualTest extends ServerTest {
     void aMavenProjectOutsideTheCheckoutRunsTheReadmesExample() throws Exception {
         String source = blocks("README.md", "java").get(0).replace("redis://localhost", url);
         Files.writeString(Files.createDirectories(folder.resolve("src/main/java")).resolve("Orders.java"), source);
+        // The manual may name the group of the published jars. `make jar` always installs the group quorlock.
+        String dependency = blocks("docs/java.md", "xml").get(0).replaceFirst("<groupId>.+</groupId>", "<groupId>quorlock</groupId>");
         Files.writeString(folder.resolve("pom.xml"), """
                 <project>
                   <modelVersion>4.0.0</modelVersion>
@@ -78,7 +80,7 @@ class ManualTest extends ServerTest {
                   <properties><maven.compiler.release>17</maven.compiler.release></properties>
                   <dependencies>%s</dependencies>
                 </project>
-                """.formatted(blocks("docs/java.md", "xml").get(0)));
+                """.formatted(dependency));
         Process maven = new ProcessBuilder("mvn", "--batch-mode", "--quiet", "-Dmdep.outputFile=classpath",
                         "org.apache.maven.plugins:maven-compiler-plugin:3.16.0:compile",
                         "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath")
