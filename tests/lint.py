@@ -1,4 +1,5 @@
 """The rules that keep bindings thin (CONTRIBUTING.md), as checks. Prints the figures."""
+import fnmatch
 import pathlib
 import re
 import subprocess
@@ -53,6 +54,7 @@ version = re.search(r'^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.
 for path, pattern in {
     "package.json": r'"version": "(.+?)"',
     "bindings-node/package.json": r'"version": "(.+?)"',
+    "bindings-node/package-lock.json": r'"version": "(.+?)"',
     "bindings-java/pom.xml": r"<version>(.+?)</version>",
     "bindings-java/quorlock/src/main/java/quorlock/Client.java": r'VERSION = "(.+?)"',
     "include/quorlock.h": r'#define QUORLOCK_VERSION "(.+?)"',
@@ -60,13 +62,13 @@ for path, pattern in {
     "README.md": r":quorlock:(\d.*?)`",
     "examples/node/package.json": r'"quorlock": "(.+?)"',
     **dict.fromkeys(
-        ["docs/java.md", "docs/frameworks/spring.md", "examples/shop/pom.xml", *ROOT.glob("bindings-java/*/pom.xml")],
+        ["docs/java.md", "docs/frameworks/spring.md", "examples/shop/pom.xml", *fnmatch.filter(tracked, "bindings-java/*/pom.xml")],
         r"<artifactId>quorlock[\w-]*</artifactId>\s*<version>(.+?)</version>",
     ),
 }.items():
     found = re.search(pattern, (ROOT / path).read_text(), re.M)
     check(found and found[1] == version, f"{path} has version {found and found[1]}, not {version}")
-print(f"ok version {version} everywhere")
+print(f"ok version: every file compared with {version}")
 
 # Users search the troubleshooting page for the text of their error, so it must quote the real messages.
 FROM_SERVERS = {
