@@ -10,7 +10,7 @@ permissions:
 jobs:
   test-all:
     runs-on: ubuntu-latest
-    timeout-minutes: 150
+    timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
         with: { fetch-depth: 0 } # tests/compatibility reads the released commits
