@@ -4,12 +4,15 @@
 //! time on a hung local server. So the timeout follows the round-trip time, which each new connection measures again.
 //!
 //! Such a short timeout suits a quorum, where other servers answer in place of a slow one. A client with one URL has no other server, so by
-//! default it waits out a stall (a fork for BGSAVE, a slow command) of up to a second.
+//! default it waits out a stall (a fork for BGSAVE, a slow command) of up to a second. All servers of a quorum may be slow, however, if they
+//! sync every write to disk. So a server's late reply lengthens its timeout for a while, up to that second.
 
+use super::slow_calls::SlowCalls;
 use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The shortest idle time after which a connection may be dead.
 pub(crate) const MIN_IDLE_THRESHOLD: Duration = Duration::from_millis(100);
@@ -23,6 +26,8 @@ const PER_IN_FLIGHT_REQUEST: Duration = Duration::from_micros(200);
 pub(crate) const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The default timeout of a client that has only one URL.
 pub(crate) const SINGLE_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A reply that takes longer has ended a hang, so no timeout should wait for the next such reply.
+const MAX_SLOW_REPLY: Duration = Duration::from_secs(2);
 
 pub(crate) struct AdaptiveTimeout {
     /// `server_timeout`: the exact timeout if `fixed`, otherwise the minimum.
@@ -32,6 +37,7 @@ pub(crate) struct AdaptiveTimeout {
     waits_out_stalls: bool,
     /// The shortest round trip on the current connection; 0 before the first connection.
     round_trip_us: AtomicU64,
+    slow_calls: SlowCalls,
 }
 
 impl AdaptiveTimeout {
@@ -41,6 +47,7 @@ impl AdaptiveTimeout {
             fixed: !settings.adaptive_timeout,
             waits_out_stalls: settings.waits_out_stalls(),
             round_trip_us: AtomicU64::new(0),
+            slow_calls: SlowCalls::new(SINGLE_SERVER_TIMEOUT),
         }
     }
 
@@ -64,7 +71,11 @@ impl AdaptiveTimeout {
 
     /// The timeout for a request on an open connection.
     pub(crate) fn request(&self) -> Duration {
-        if self.waits_out_stalls { self.when_healthy().max(SINGLE_SERVER_TIMEOUT) } else { self.when_healthy() }
+        if self.waits_out_stalls {
+            self.when_healthy().max(SINGLE_SERVER_TIMEOUT)
+        } else {
+            self.when_healthy().max(self.slow_calls.timeout(Instant::now()))
+        }
     }
 
     /// The timeout for a specific request. A `background` request tolerates a late reply.
@@ -136,6 +147,20 @@ impl AdaptiveTimeout {
     /// Lowers the round-trip time if this reply was faster. The first measurement may have been taken under load.
     pub(crate) fn record_reply(&self, elapsed: Duration) {
         self.round_trip_us.fetch_min(micros(elapsed), Ordering::Relaxed);
+    }
+
+    /// Awaits the reply to a command. If it is late, the next requests get more time.
+    pub(crate) async fn measure<T>(&self, reply: impl Future<Output = T>) -> T {
+        if self.fixed || self.waits_out_stalls {
+            return reply.await;
+        }
+        let sent = Instant::now();
+        let reply = reply.await;
+        let now = Instant::now();
+        if (self.when_healthy()..=MAX_SLOW_REPLY).contains(&(now - sent)) {
+            self.slow_calls.record(now - sent, now);
+        }
+        reply
     }
 
     /// Whether the round trip is long enough to affect any of these timeouts.

@@ -5,6 +5,7 @@ pub(crate) mod credentials;
 pub(crate) mod dns;
 pub(crate) mod endpoint;
 pub(crate) mod risks;
+pub(crate) mod slow_calls;
 pub(crate) mod tcp;
 #[cfg(feature = "_tls")]
 pub(crate) mod tls;

@@ -4,6 +4,7 @@ use crate::support::*;
 use quorlock::ErrorKind::Unavailable;
 use quorlock::LostReason;
 use quorlock_sim::case::*;
+use std::time::Duration;
 
 fn freeze_all() {
     servers().for_each(|server| server.freeze(FOREVER));
@@ -25,6 +26,51 @@ fn a_request_to_a_quorum_times_out_after_50_ms() {
         let client = client().await;
         servers().take(3).for_each(|server| server.freeze(FOREVER));
         assert_fails(Unavailable, takes(50..=60, client.lock("a").try_acquire()).await);
+    });
+}
+
+/// Stalls the writes of a quorum for `stall`, during which an attempt times out. Returns when the servers have answered it.
+async fn time_out_in_a_stall(client: &Process, stall: Duration) {
+    servers().for_each(|server| server.pause_writes(stall));
+    assert_fails(Unavailable, takes(50..=60, client.lock("a").try_acquire()).await);
+    advance(stall).await;
+}
+
+#[test]
+fn a_quorum_that_is_slow_to_write_grants_every_attempt_after_the_first() {
+    case(Quorum(3), async || {
+        let client = client().await;
+        time_out_in_a_stall(&client, ms(300)).await;
+        for _ in 0..10 {
+            servers().for_each(|server| server.pause_writes(ms(300)));
+            let lease = takes(300..=310, client.lock("a").try_acquire()).await.unwrap().unwrap();
+            // Fast replies between the slow ones must not shorten the timeout.
+            lease.release().await.unwrap();
+            advance(secs(10)).await;
+        }
+    });
+}
+
+#[test]
+fn a_late_reply_lengthens_the_timeout_of_a_quorum_for_30_s_and_up_to_a_second() {
+    // The late reply is the rollback's, which is sent 50 ms into the stall. One that takes over 2 s has ended a hang.
+    for (stall, idle, timeout) in [(300, 0, 500), (300, 29, 500), (300, 30, 50), (1_500, 0, 1_000), (2_100, 0, 50)] {
+        case(Quorum(3), async || {
+            let client = client().await;
+            time_out_in_a_stall(&client, ms(stall)).await;
+            advance(secs(idle)).await;
+            freeze_all();
+            assert_fails(Unavailable, takes(timeout - 2..=timeout + 10, client.lock("a").try_acquire()).await);
+        });
+    }
+}
+
+#[test]
+fn a_late_reply_does_not_lengthen_server_timeout() {
+    case(Quorum(3), async || {
+        let client = client_with(|it| it.server_timeout(ms(50))).await;
+        time_out_in_a_stall(&client, ms(300)).await;
+        time_out_in_a_stall(&client, ms(300)).await;
     });
 }
 

@@ -2,9 +2,8 @@
 //!
 //! With a fixed timeout, a cluster on a slow disk would fail every renewal although it is working, and the reconnects would add to its load.
 
+use crate::net::slow_calls::SlowCalls;
 use crate::options::ClientSettings;
-use crate::runtime::sync::Locked;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -13,16 +12,13 @@ use tokio::time::Instant;
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest timeout. A lease with the default TTL still has time to move from a frozen node to another.
 const MAX_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a slow call lengthens the timeout. It covers several renewals with the default TTL.
-const REMEMBER_FOR: Duration = Duration::from_secs(30);
 
 pub(super) struct CallTimeout {
     pub configured: Duration,
     pub is_fixed: bool,
     /// No acquire has shown yet how fast the database writes.
     is_unmeasured: AtomicBool,
-    /// A longer timeout, and until when it applies.
-    lengthened: Mutex<Option<(Duration, Instant)>>,
+    slow_calls: SlowCalls,
 }
 
 impl CallTimeout {
@@ -32,12 +28,12 @@ impl CallTimeout {
             configured: if is_fixed { settings.server_timeout } else { CALL_TIMEOUT },
             is_fixed,
             is_unmeasured: AtomicBool::new(!is_fixed),
-            lengthened: Mutex::default(),
+            slow_calls: SlowCalls::new(MAX_TIMEOUT),
         }
     }
 
     pub(super) fn at(&self, now: Instant) -> Duration {
-        self.lengthened.locked().filter(|(_, until)| now < *until).map_or(self.configured, |(timeout, _)| timeout)
+        self.configured.max(self.slow_calls.timeout(now))
     }
 
     /// The timeout of a call that starts now. It is the longest at first, because a cron job makes one attempt and cannot adapt.
@@ -52,13 +48,8 @@ impl CallTimeout {
 
     /// Records a call that has ended or was abandoned. Later calls may take twice as long.
     pub(super) fn record(&self, began: Instant, now: Instant) {
-        let needed = (2 * (now - began)).min(MAX_TIMEOUT);
-        if self.is_fixed || needed <= self.configured {
-            return;
-        }
-        let current = self.at(now);
-        if 2 * needed >= current {
-            *self.lengthened.locked() = Some((needed.max(current), now + REMEMBER_FOR));
+        if !self.is_fixed && 2 * (now - began) > self.configured {
+            self.slow_calls.record(now - began, now);
         }
     }
 }

@@ -160,7 +160,7 @@ impl Inner {
         let is_stale = session.is_stale(&self.timeouts);
         let overdue_after =
             if is_stale { Some(self.timeouts.probe_delay()) } else { self.timeouts.probe_delay_when_busy(timeout) };
-        let mut reply = pin!(session.connection.send_packed_command(command));
+        let mut reply = pin!(self.timeouts.measure(session.connection.send_packed_command(command)));
         if let Some(delay) = overdue_after {
             if let Some(reply) = self.process.timeout_at(deadline.min(started + delay), reply.as_mut()).await {
                 return Some(reply);
