@@ -1,5 +1,6 @@
 """The rules that keep bindings thin (CONTRIBUTING.md), as checks. Prints the figures."""
 import fnmatch
+import json
 import pathlib
 import re
 import subprocess
@@ -68,6 +69,8 @@ for path, pattern in {
 }.items():
     found = re.search(pattern, (ROOT / path).read_text(), re.M)
     check(found and found[1] == version, f"{path} has version {found and found[1]}, not {version}")
+locked = json.loads((ROOT / "bindings-node/package-lock.json").read_text())["packages"][""]["version"]
+check(locked == version, f"bindings-node/package-lock.json has version {locked} for its root package, not {version}")
 print(f"ok version: every file compared with {version}")
 
 # Users search the troubleshooting page for the text of their error, so it must quote the real messages.
