@@ -97,7 +97,7 @@ class BaseClient(ProcessBound):
             indefinitely.
         label: The default description of the holder, at most 256 bytes. It appears in `inspect`, errors and logs.
         server_timeout: A hard timeout for one request to one server, including connecting. The default is 1 s with
-            one URL and 50 ms on a quorum. On Redis, it is extended for distant servers.
+            one URL and 50 ms on a quorum. On Redis, it is extended for distant or slow servers.
         drift: The fraction of the TTL reserved for clock drift. Defaults to 0.01.
         prefix: The prefix of every key. Defaults to `lock:`.
         exact_keys: Whether to use a lock's name as its Redis key, to share locks with other libraries. Defaults to

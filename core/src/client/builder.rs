@@ -37,7 +37,7 @@ macro_rules! option_setters {
         }
 
         /// Sets a hard timeout for one request to one server, including connecting. Defaults to 1 s with one URL and 50 ms on a
-        /// quorum. On Redis, the default is extended for distant servers.
+        /// quorum. On Redis, the default is extended for distant or slow servers.
         pub fn server_timeout(mut self, server_timeout: Duration) -> Self {
             self.options.server_timeout = Some(server_timeout);
             self

@@ -52,7 +52,7 @@ pub struct ClientOptions {
     /// The default [`LockOptions::label`] of this client's locks.
     pub label: Option<String>,
     /// A hard timeout for one request to one server, including connecting. Defaults to 1 s with one URL and 50 ms on a quorum. On
-    /// Redis, the default is extended for distant servers.
+    /// Redis, the default is extended for distant or slow servers.
     pub server_timeout: Option<Duration>,
     /// The fraction of the TTL reserved for clock drift, from 0 to 0.5. Defaults to 0.01. Another 2 ms is always reserved.
     pub drift: Option<f64>,
