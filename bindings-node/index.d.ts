@@ -16,7 +16,7 @@ export interface ClientOptions {
   label?: string | null | undefined
   /**
    * A hard timeout for one request to one server, including connecting. Default: 1000 with one URL and 50 on a quorum.
-   * On Redis, the default is extended for distant servers.
+   * On Redis, the default is extended for distant or slow servers.
    */
   serverTimeout?: number | null | undefined
   /** The fraction of the TTL reserved for clock drift. Another 2 ms is always reserved. Default: 0.01. */

@@ -587,7 +587,7 @@ typedef struct quorlock_client_options {
     uint32_t wait_ms;
     /**
      * A hard timeout for one request to one server, including connecting. Default: 1000 with one URL and 50 on a quorum.
-     * On Redis, the default is extended for distant servers.
+     * On Redis, the default is extended for distant or slow servers.
      */
     uint32_t server_timeout_ms;
     /**

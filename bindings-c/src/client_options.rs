@@ -19,7 +19,7 @@ pub struct quorlock_client_options {
     /// The default timeout for acquiring. Default: QUORLOCK_FOREVER.
     pub wait_ms: u32,
     /// A hard timeout for one request to one server, including connecting. Default: 1000 with one URL and 50 on a quorum.
-    /// On Redis, the default is extended for distant servers.
+    /// On Redis, the default is extended for distant or slow servers.
     pub server_timeout_ms: u32,
     /// 1 uses a lock's name as its Redis key, to share locks with other libraries. Default: 0.
     pub exact_keys: u32,

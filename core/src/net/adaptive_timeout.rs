@@ -27,7 +27,7 @@ pub(crate) const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The default timeout of a client that has only one URL.
 pub(crate) const SINGLE_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// A reply that takes longer has ended a hang, so no timeout should wait for the next such reply.
-const MAX_SLOW_REPLY: Duration = Duration::from_secs(2);
+pub(crate) const MAX_SLOW_REPLY: Duration = Duration::from_secs(2);
 
 pub(crate) struct AdaptiveTimeout {
     /// `server_timeout`: the exact timeout if `fixed`, otherwise the minimum.
@@ -149,18 +149,19 @@ impl AdaptiveTimeout {
         self.round_trip_us.fetch_min(micros(elapsed), Ordering::Relaxed);
     }
 
-    /// Awaits the reply to a command. If it is late, the next requests get more time.
-    pub(crate) async fn measure<T>(&self, reply: impl Future<Output = T>) -> T {
-        if self.fixed || self.waits_out_stalls {
-            return reply.await;
+    /// Whether a late reply lengthens the timeout, which only the default of a quorum needs.
+    pub(crate) fn follows_late_replies(&self) -> bool {
+        !self.fixed && !self.waits_out_stalls
+    }
+
+    /// Gives the next requests more time if the reply to the one that was `sent` then has just arrived late.
+    pub(crate) fn lengthen_if_late(&self, sent: Instant) {
+        if self.follows_late_replies() {
+            let now = Instant::now();
+            if (self.when_healthy()..=MAX_SLOW_REPLY).contains(&(now - sent)) {
+                self.slow_calls.record(now - sent, now);
+            }
         }
-        let sent = Instant::now();
-        let reply = reply.await;
-        let now = Instant::now();
-        if (self.when_healthy()..=MAX_SLOW_REPLY).contains(&(now - sent)) {
-            self.slow_calls.record(now - sent, now);
-        }
-        reply
     }
 
     /// Whether the round trip is long enough to affect any of these timeouts.

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quorlock::ErrorKind::Unavailable;
-use quorlock::LostReason;
+use quorlock::{LostReason, Rate};
 use quorlock_sim::case::*;
 use std::time::Duration;
 
@@ -52,15 +52,34 @@ fn a_quorum_that_is_slow_to_write_grants_every_attempt_after_the_first() {
 }
 
 #[test]
+fn a_rate_limit_on_a_quorum_that_is_slow_to_write_allows_every_call_after_the_first() {
+    case(Quorum(3), async || {
+        let client = client().await;
+        let limit = client.rate_limit("mail", Rate { limit: 100, per: secs(60), ..Rate::default() }).unwrap();
+        let take = async || {
+            advance(secs(1)).await;
+            servers().for_each(|server| server.pause_writes(ms(300)));
+            limit.take(1).await
+        };
+        assert_fails(Unavailable, take().await);
+        for _ in 0..5 {
+            assert!(take().await.unwrap().allowed);
+        }
+    });
+}
+
+#[test]
 fn a_late_reply_lengthens_the_timeout_of_a_quorum_for_30_s_and_up_to_a_second() {
-    // The late reply is the rollback's, which is sent 50 ms into the stall. One that takes over 2 s has ended a hang.
-    for (stall, idle, timeout) in [(300, 0, 500), (300, 29, 500), (300, 30, 50), (1_500, 0, 1_000), (2_100, 0, 50)] {
+    // A reply that takes over 2 s has ended a hang.
+    for (stall, idle, timeout) in
+        [(60, 0, 120), (300, 0, 600), (300, 29, 600), (300, 30, 50), (1_500, 0, 1_000), (2_100, 0, 50)]
+    {
         case(Quorum(3), async || {
             let client = client().await;
             time_out_in_a_stall(&client, ms(stall)).await;
             advance(secs(idle)).await;
             freeze_all();
-            assert_fails(Unavailable, takes(timeout - 2..=timeout + 10, client.lock("a").try_acquire()).await);
+            assert_fails(Unavailable, takes(timeout..=timeout + 10, client.lock("a").try_acquire()).await);
         });
     }
 }

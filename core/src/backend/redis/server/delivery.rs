@@ -69,7 +69,7 @@ impl Inner {
     }
 
     async fn send_without_timeout(&self, session: &mut Session, command: &redis::Cmd, shape: Shape) -> Outcome {
-        let reply = self.timeouts.measure(session.connection.send_packed_command(command)).await;
+        let reply = session.connection.send_packed_command(command).await;
         let outcome = self.check_reply(session, shape, reply);
         if !matches!(outcome, Outcome::Disconnected) {
             session.note_reply();

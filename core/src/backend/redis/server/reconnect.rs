@@ -153,7 +153,7 @@ impl Inner {
     async fn recovered(&self, session: &Session) {
         let (mut old, ping) = (session.connection.clone(), redis::cmd("PING"));
         let mut pong = pin!(async {
-            if self.timeouts.measure(session.connection.clone().send_packed_command(&ping)).await.is_err() {
+            if session.connection.clone().send_packed_command(&ping).await.is_err() {
                 // The connection is broken, which also ends the driver.
                 std::future::pending().await
             }

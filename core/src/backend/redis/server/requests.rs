@@ -9,6 +9,7 @@ use crate::backend::reply::Pong;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::runtime::timeout::transfer_time;
+use futures_util::FutureExt;
 use redis::{Pipeline, RedisResult, Value};
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -160,7 +161,8 @@ impl Inner {
         let is_stale = session.is_stale(&self.timeouts);
         let overdue_after =
             if is_stale { Some(self.timeouts.probe_delay()) } else { self.timeouts.probe_delay_when_busy(timeout) };
-        let mut reply = pin!(self.timeouts.measure(session.connection.send_packed_command(command)));
+        let reply = session.connection.send_packed_command(command);
+        let mut reply = pin!(reply.inspect(|_| self.timeouts.lengthen_if_late(started)));
         if let Some(delay) = overdue_after {
             if let Some(reply) = self.process.timeout_at(deadline.min(started + delay), reply.as_mut()).await {
                 return Some(reply);

@@ -16,7 +16,7 @@ use crate::backend::subscriptions::Subscriptions;
 use crate::backend::supervisor::address_check::{AddressCheck, Policy};
 use crate::backend::supervisor::{Supervisor, admission::Admission};
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::AdaptiveTimeout;
+use crate::net::adaptive_timeout::{AdaptiveTimeout, MAX_SLOW_REPLY};
 use crate::net::credentials::REFRESH_EVERY;
 use crate::runtime::backoff::Backoff;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
@@ -38,7 +38,7 @@ pub(super) struct Inner {
     /// The client's notification channel.
     pub channel: String,
     pub route: Route,
-    pub timeouts: AdaptiveTimeout,
+    pub timeouts: Arc<AdaptiveTimeout>,
     pub guard: RestartGuard,
     /// The server runs scripts, but only with EVAL.
     pub lacks_evalsha: AtomicBool,
@@ -143,7 +143,7 @@ impl Inner {
             channel: setup.channel.clone(),
             process: connector.process,
             route: Route::new(connector),
-            timeouts: AdaptiveTimeout::new(&setup.settings),
+            timeouts: Arc::new(AdaptiveTimeout::new(&setup.settings)),
             guard,
             lacks_evalsha: AtomicBool::new(false),
             probe: Notify::new(),
@@ -214,12 +214,26 @@ impl Inner {
             return;
         }
         session.health.last_timeout_us.store(us(Instant::now()), Ordering::Relaxed);
+        if self.timeouts.follows_late_replies() {
+            self.measure_late_reply(session, started);
+        }
         if session.health.replies() == replies
             && session.health.consecutive_timeouts.fetch_add(1, Ordering::Relaxed) + 1 == UNRESPONSIVE_AFTER
         {
             events::debug!(server = %self.address(), "the server is not responding: skipping it until it answers a health check");
             self.probe.notify_one();
         }
+    }
+
+    /// The reply to a call that has timed out is discarded, so a PING behind it shows when it arrives.
+    fn measure_late_reply(&self, session: &Session, started: Instant) {
+        let (mut connection, timeouts) = (session.connection.clone(), self.timeouts.clone());
+        self.process.spawn(async move {
+            let ping = redis::cmd("PING");
+            if let Ok(Ok(_)) = timeout_at(started + MAX_SLOW_REPLY, connection.send_packed_command(&ping)).await {
+                timeouts.lengthen_if_late(started);
+            }
+        });
     }
 
     /// Returns the session for a call, or why there is none. Returns `None` while connecting.
