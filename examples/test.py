@@ -49,8 +49,8 @@ EXPIRED = r"\(expired\)|expired after|reason 1"
 
 # What a user does before the first program.
 
-# They have other features of tokio, so the core is compiled again: quickly.
-RUST_EXAMPLES = ("-p", "quorlock-examples", "-p", "workspace-hack", "--config", "profile.ci.package.quorlock.opt-level=0")
+# They have other features of tokio, so the core is compiled again.
+RUST_EXAMPLES = ("-p", "quorlock-examples", "-p", "workspace-hack")
 
 
 def run(*argv: object, cwd: Path = ROOT, **env: str) -> None:

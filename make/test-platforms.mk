@@ -6,12 +6,12 @@ check-platforms: test-platforms test-windows-build ## check that the core and th
 test-platforms: setup-build ## check that the core and the bindings compile for other systems
 	tools/platforms.sh
 
-# The packages of `make linux`, in one directory for each platform. Optimizing the core would take minutes for each.
+# The packages of `make linux`, in one directory for each platform.
 MUSL := $(shell uname -m)-unknown-linux-musl
 ARM64 := aarch64-unknown-linux-gnu
 $(TARGET)/cross/%/$(PROFILE)/.made: $(CORE) $(shell git ls-files 'bindings-*' include ':!*/tests/*')
 	rm -rf $(@D)
-	$(MAKE) linux npm-packages TRIPLE=$* PACKAGES=$(@D) FREE_THREADED= CARGO_FLAGS='--config profile.ci.package.quorlock.opt-level=0'
+	$(MAKE) linux npm-packages TRIPLE=$* PACKAGES=$(@D) FREE_THREADED=
 	@touch $@
 
 .PHONY: test-cross-build test-arm64 test-musl test-portable portable-build

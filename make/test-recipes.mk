@@ -5,8 +5,7 @@ RECIPE_LIBRARIES := $(TARGET)/recipes
 # Where the crates are that the Rust recipes link. The flags are those of examples/test.py, so that both share one build.
 $(RECIPE_LIBRARIES)/cargo.json: $(CORE)
 	@mkdir -p $(@D)
-	cargo build --profile ci -p quorlock-examples -p workspace-hack --config profile.ci.package.quorlock.opt-level=0 \
-	  --lib --message-format=json-render-diagnostics >$@
+	cargo build --profile ci -p quorlock-examples -p workspace-hack --lib --message-format=json-render-diagnostics >$@
 
 $(RECIPE_LIBRARIES)/jars/.$(PROFILE): $(DIST)/.jar tests/recipes/pom.xml
 	@rm -rf $(@D)

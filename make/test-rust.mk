@@ -14,9 +14,9 @@ VERSION_DEPENDENT := every_version:: conformance:: primitives::inspect:: primiti
 .PHONY: test-rust test-unit test-rust-timing test-rust-fast test-rust-slow test-model
 test-rust: test-unit test-rust-fast test-rust-timing test-rust-slow test-model ## run the Rust unit, conformance and integration tests, and the model checker
 
-# Optimizing would take minutes, for tests that run in seconds. workspace-hack selects the dependencies that target/ci already has.
+# workspace-hack selects the dependencies that target/ci already has.
 test-unit: setup-redis ## run the unit tests of the core, or those whose names contain CASE
-	cargo test --quiet --profile ci $(UNOPTIMIZED_CORE) -p quorlock -p workspace-hack --lib $(RING) \
+	cargo test --quiet --profile ci -p quorlock -p workspace-hack --lib $(RING) \
 	  --features tls-ring,memory,postgresql,etcd,mysql,zookeeper $(CASE) $(REQUIRE_MATCH)
 
 test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made ## the part of test-rust that is in `make test`
@@ -29,7 +29,7 @@ test-rust-timing: setup-redis ## the part of test-rust that is in test-timing
 # All other builds use ring, and most have every backend.
 .PHONY: test-default-features
 test-default-features: setup-build ## build the core with its default features, and its doc tests
-	cargo test --profile ci $(UNOPTIMIZED_CORE) -p quorlock --doc
+	cargo test --profile ci -p quorlock --doc
 
 test-model: setup-redis ## run the model checker
 	cargo test --profile ci -p quorlock-model --no-fail-fast -- $(THREADS)

@@ -31,17 +31,14 @@ test-sim: setup-build ## lint the simulation, and run SEEDS of it
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_DATABASE_SEED) 150
 	for first in $(FIRST_DATABASE_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 20 || exit; done
 
-# Compiling costs far more than running the cases or a few seeds. So they share a build without optimization.
-UNOPTIMIZED_CORE := --config profile.ci.package.quorlock.opt-level=0
-
 # Each simulated process keeps a file descriptor until all cases have ended.
 .PHONY: test-sim-cases
 test-sim-cases: setup-build ## run the scripted cases on the simulated clock, or those whose names contain CASE
-	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) $(UNOPTIMIZED_CORE) --test cases $(CASE) $(REQUIRE_MATCH)
+	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) --test cases $(CASE) $(REQUIRE_MATCH)
 
 .PHONY: test-sim-fast
 test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
-	$(call ON_CI_DEPENDENCIES,build) $(UNOPTIMIZED_CORE)
+	$(call ON_CI_DEPENDENCIES,build)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 0 $(FAST_SEEDS)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 800000001 1
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 700000001 2

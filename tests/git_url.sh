@@ -11,10 +11,7 @@ export CARGO_TARGET_DIR=$work/target
 mkdir -p "$CARGO_TARGET_DIR/ci/deps"
 cp -a "$built"/{.fingerprint,build} "$CARGO_TARGET_DIR/ci"
 cp -a "$built"/deps/lib* "$CARGO_TARGET_DIR/ci/deps"
-# For one lock the core need not be optimised. cargo finds this above the folders in which pip and npm build.
 export TMPDIR=$work npm_config_cache=$work/npm
-mkdir "$work/.cargo"
-echo 'profile.ci = { inherits = "dev", package.quorlock.opt-level = 0 }' >"$work/.cargo/config.toml"
 
 repository=$work/quorlock.git
 url=file://$repository

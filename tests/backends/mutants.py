@@ -117,7 +117,7 @@ def zookeeper_sources() -> dict[str, str]:
 
 def build(sources: dict[str, str]) -> None:
     """Builds the copy with these files of core/src replaced."""
-    cargo = "cargo build -q --profile ci -p quorlock-python --config profile.ci.package.quorlock.opt-level=0"
+    cargo = "cargo build -q --profile ci -p quorlock-python"
     try:
         for file, text in sources.items():
             (COPY / "core/src" / file).write_text(text)

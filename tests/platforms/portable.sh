@@ -12,8 +12,7 @@ native=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 export CARGO_TARGET_DIR=$PWD/target/portable RUSTC_WORKSPACE_WRAPPER=$PWD/tests/platforms/portable_rustc.sh
 built=$CARGO_TARGET_DIR/ci
 export QUORLOCK_TESTBED=$built/quorlock-testbed
-profile=(--profile ci --config profile.ci.package.quorlock.opt-level=0) # optimizing the core and its unit tests would take minutes
-rust_tests=(cargo test "${profile[@]}" -p quorlock -p quorlock-tests --no-default-features --no-fail-fast --lib --test servers)
+rust_tests=(cargo test --profile ci -p quorlock -p quorlock-tests --no-default-features --no-fail-fast --lib --test servers)
 
 # Starts from the dependencies of the native build, whose own programs other tests may be using.
 copy_dependencies() {
@@ -26,7 +25,7 @@ copy_dependencies() {
 build() {
     copy_dependencies
     "${rust_tests[@]}" --quiet --no-run
-    cargo build --quiet "${profile[@]}" -p quorlock-python -p quorlock-node -p quorlock-c
+    cargo build --quiet --profile ci -p quorlock-python -p quorlock-node -p quorlock-c
 }
 
 rust() { "${rust_tests[@]}" -- "$@"; }

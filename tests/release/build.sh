@@ -19,12 +19,10 @@ tools/conda.sh target/oldest/node "nodejs $node.*"
 tools/conda.sh target/oldest/java "openjdk $java.*"
 
 # The copy keeps its target folder, and its files keep their times, so a second run compiles only what has changed.
-mkdir -p "$work"/{tree,.cargo}
+mkdir -p "$work/tree"
 find "$work/tree" -mindepth 1 -maxdepth 1 ! -name target -exec rm -rf {} +
 rm -rf "$work"/{packages,tree/target/dist}
 git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$work/tree"
-# For a few locks the core need not be optimized.
-echo 'profile.ci = { inherits = "dev", package.quorlock.opt-level = 0 }' >"$work/.cargo/config.toml"
 
 cd "$work/tree"
 git init --quiet --initial-branch=main

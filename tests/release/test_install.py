@@ -85,7 +85,7 @@ def test_the_sdist(project: Project, released: Rehearsal) -> None:
     shutil.copytree(BUILD / "ci", target / "ci", ignore=shutil.ignore_patterns("incremental", "*quorlock*", "workspace?hack*"))
     use_oldest_rust(project, target)
     project.use(project.folder / "venv/bin")
-    project.env["MATURIN_PEP517_ARGS"] = "--profile ci --config profile.ci.package.quorlock.opt-level=0"
+    project.env["MATURIN_PEP517_ARGS"] = "--profile ci"
     pip_install(project, released, "--no-binary=quorlock", "--no-build-isolation")
 
 

@@ -18,7 +18,7 @@ echo "== the libraries, the command and the test programs for Windows"
 export LIBNODE_PATH=$work/link PYO3_CONFIG_FILE=$PWD/$here/pyo3.txt
 # Running clippy as the compiler saves checking all dependencies a second time.
 export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
-options=(--profile ci --config profile.ci.package.quorlock.opt-level=0 --target "$triple")
+options=(--profile ci --target "$triple")
 scenarios=$(cargo build "${options[@]}" -p quorlock-c -p quorlock-cli -p quorlock-node -p quorlock-java -p quorlock-windows-tests \
     --lib --bins --test scenarios --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*scenarios-[^"]*\)".*/\1/p')
 target/tools/bin/maturin build --quiet "${options[@]}" --manifest-path bindings-python/Cargo.toml --out "$work/packages"
