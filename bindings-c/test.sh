@@ -130,7 +130,7 @@ scheduled() { program scheduled; }
 memory() { program memory; }
 faults() { program faults; }
 process() { program process; }
-guest() { program guest; }
+guest() { (flags="$flags -DUNOPTIMIZED_CORE" && program guest); }
 cancel() { program cancel; }
 request() { program request; }
 daemon() { program daemon; }
@@ -200,6 +200,15 @@ null() {
     program null_completion
     LD_LIBRARY_PATH=$work/panic "$work/null_completion" panic 2>"$work/panics" || { cat "$work/panics" && fail "null_completion panic"; }
     LD_LIBRARY_PATH=$work/panic "$work/null" panic 2>"$work/panics" || { cat "$work/panics" && fail "null panic"; }
+}
+
+# The stack sizes in the manual are those of an optimized core. It is built in a copy, because other tests use the library in $built.
+small_stacks() {
+    optimized=$target/c-optimized
+    [ -d "$optimized" ] || { mkdir "$optimized" && tar -cC "$target" --format=posix --exclude=incremental ci | tar -xC "$optimized"; }
+    cargo build --quiet --profile ci --config profile.ci.package.quorlock.opt-level=1 --target-dir "$optimized" -p quorlock-c
+    ln -sf ci/libquorlock.so "$optimized/libquorlock.so.0"
+    (LD_LIBRARY_PATH=$optimized && program guest)
 }
 conformance() { steps scenarios scenarios_on_backends; }
 scenarios() { program conformance tests/conformance/*.scenario; }
@@ -377,7 +386,7 @@ fast() {
 }
 # These programs have upper bounds on real time (SLACK_MS).
 timing() { beside behaviour uses rate_limit; beside faults process; }
-slow() { beside scenarios_on_backends null static install archive hosts; ten_thousand_calls; }
+slow() { beside scenarios_on_backends null static install archive hosts; ten_thousand_calls; small_stacks; }
 
 [ $# -gt 0 ] || set -- fast timing slow leaks
 steps "$@"

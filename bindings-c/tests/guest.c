@@ -404,7 +404,7 @@ static int use_coroutines(void *unused) {
 
 static int use_jobs_in_a_coroutine(void *unused) {
     coroutines_client = patient_client(url), coroutine_body = run_jobs;
-#ifdef UNOPTIMIZED_CORE /* as in the tests of other platforms. Its frames are larger than those of any package. */
+#ifdef UNOPTIMIZED_CORE /* Its frames are larger than those of any package. */
     coroutine_kib = 48;
 #endif
     return run_coroutine(unused) != NULL;
