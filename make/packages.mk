@@ -4,12 +4,18 @@
 build: ## build everything (PROFILE=release or ci)
 	cargo build --profile $(PROFILE) --workspace $(RING)
 
+# The files in the folders $(1), without tests, hidden files and build output. A source archive has no git to ask.
+NOT_SOURCES := tests node_modules __pycache__ *.so *.node *.node.new *.tgz *.whl
+sources = $(shell find $(1) \( -name '.*' $(NOT_SOURCES:%=-o -name '%') \) -prune -o ! -type d ! -path '* *' -print)
+
 # A package is rebuilt only if its sources have changed, because concurrent parts of `make test` share it.
 CORE := Cargo.toml Cargo.lock $(shell find core cli workspace-hack -type f)
+# The build copies the licences there.
+NODE_SOURCES := $(filter-out bindings-node/LICENSE-%,$(call sources,bindings-node))
 
 .PHONY: wheel
 wheel: $(DIST)/.wheel ## build the Python wheel into target/dist/PROFILE
-$(DIST)/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindings-python ':!bindings-python/tests')
+$(DIST)/.wheel: $(TOOLS)/.made $(CORE) $(call sources,bindings-python)
 	@echo "== wheel ($(PROFILE))"
 	@mkdir -p $(DIST)
 	rm -f $(DIST)/*.whl
@@ -21,7 +27,7 @@ FREE_THREADED_BUILD := env PYO3_CONFIG_FILE=$(abspath bindings-python/pyo3-free-
 
 .PHONY: wheel-free-threaded
 wheel-free-threaded: $(DIST)/free-threaded/.wheel ## build the wheel for Python 3.14t into target/dist/PROFILE/free-threaded
-$(DIST)/free-threaded/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindings-python ':!bindings-python/tests')
+$(DIST)/free-threaded/.wheel: $(TOOLS)/.made $(CORE) $(call sources,bindings-python)
 	@echo "== free-threaded wheel ($(PROFILE))"
 	rm -rf $(@D)
 	$(FREE_THREADED_BUILD) --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(@D)
@@ -29,7 +35,7 @@ $(DIST)/free-threaded/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindin
 
 .PHONY: npm
 npm: $(DIST)/.npm ## build the npm tarball into target/dist/PROFILE
-$(DIST)/.npm: $(CORE) $(shell git ls-files bindings-node ':!bindings-node/tests')
+$(DIST)/.npm: $(CORE) $(NODE_SOURCES)
 	@echo "== npm package ($(PROFILE))"
 	@mkdir -p $(DIST)
 	rm -f $(DIST)/*.tgz

@@ -9,7 +9,7 @@ test-platforms: setup-build ## check that the core and the bindings compile for 
 # The packages of `make linux`, in one directory for each platform.
 MUSL := $(shell uname -m)-unknown-linux-musl
 ARM64 := aarch64-unknown-linux-gnu
-$(TARGET)/cross/%/$(PROFILE)/.made: $(CORE) $(shell git ls-files 'bindings-*' include ':!*/tests/*')
+$(TARGET)/cross/%/$(PROFILE)/.made: $(CORE) $(NODE_SOURCES) $(call sources,bindings-python bindings-c bindings-java include)
 	rm -rf $(@D)
 	$(MAKE) linux npm-packages TRIPLE=$* PACKAGES=$(@D) FREE_THREADED=
 	@touch $@

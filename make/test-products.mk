@@ -4,8 +4,8 @@ REHEARSED := $(TARGET)/release-check/packages
 .PHONY: release-check test-packages test-release
 release-check: test-packages test-release ## rehearse a release: build the packages, publish them on loopback, and install them by name
 
-# build.sh writes this file last.
-$(REHEARSED)/SHA256SUMS: $(wildcard $(shell git ls-files))
+# build.sh writes this file last. It needs a clone, but make reads this line in a source archive too.
+$(REHEARSED)/SHA256SUMS: $(wildcard $(shell git ls-files 2>/dev/null))
 	tests/release/build.sh
 
 test-packages: setup-java $(REHEARSED)/SHA256SUMS ## build the packages with the oldest supported toolchains, and check their contents
