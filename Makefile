@@ -1,4 +1,4 @@
-# quorlock: `make demo` shows it, `make test` checks a change, `make test-all` checks everything. Each installs what it needs.
+# quorlock: `make demo` shows it, `make test` tests it, `make ci` checks a change, `make test-all` checks everything. Each installs what it needs.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
@@ -25,7 +25,7 @@ export CARGO_TERM_PROGRESS_WHEN := never
 # Container images often set this. The tests start hundreds of interpreters, and each would compile its imports again.
 unexport PYTHONDONTWRITEBYTECODE
 
-EVERYDAY := check test test-all test-parts lint fmt test-rust test-python test-node test-c test-java sim demo dist docs
+EVERYDAY := check test ci test-all test-parts lint fmt test-rust test-python test-node test-c test-java sim demo dist docs
 
 .PHONY: help
 help: ## list the targets

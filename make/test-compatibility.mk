@@ -19,7 +19,7 @@ RUST_API := tests/compatibility/test_rust.py
 .PHONY: test-compatibility test-compatibility-fast test-compatibility-slow test-compatibility-rust
 test-compatibility: test-compatibility-fast test-compatibility-slow test-compatibility-rust ## compare every public interface with the released commits
 
-test-compatibility-fast: $(COMPATIBILITY_NEEDS) ## the part of test-compatibility that is in `make test`
+test-compatibility-fast: $(COMPATIBILITY_NEEDS) ## the part of test-compatibility that is in `make ci`
 	$(COMPATIBILITY) tests/compatibility -m 'not slow'
 
 test-compatibility-slow: $(COMPATIBILITY_NEEDS) $(TARGET)/japicmp/.made ## the rest of test-compatibility, except Rust

@@ -1,16 +1,20 @@
-# `make check`, `make test` and `make test-all`, and the parts that they run.
+# `make check`, `make test`, `make ci` and `make test-all`, and the parts that they run.
 
 # The part NAME is the target test-NAME. Add a new part to the list that describes it. The order within a list affects only the total time.
 
-# The parts of `make test`. Those without deadlines run at idle priority.
-STATIC := lint header
+# The parts of `make test`. None may need git, Maven or a linter.
 # These compile the core, so they run before any test with real servers.
 CORE_PARTS := unit sim-cases sim-fast
-FAST := rust-fast node-fast c-fast python-fast backends-fast compatibility-fast cli-fast
+FAST := rust-fast node-fast c-fast python-fast backends-fast cli-fast
 # The tests with an upper bound on real time run alone.
 TIMING := timing
 
-# The parts that `make test-all` adds.
+# The parts that `make ci` adds. Those without deadlines run at idle priority.
+STATIC := lint header mutants-build
+# These run one at a time, because Maven has one build folder.
+CI_TESTS := compatibility-fast java-lint java-fast
+
+# The parts that `make test-all` adds to those.
 SLOW := python-slow node-slow outside-slow rust-slow model
 # These run one at a time, because they replace or install the libraries in target/ci.
 INSTALLING := faults c-slow compatibility-slow java demo examples recipes bench worker-threads free-threaded runtimes
@@ -22,9 +26,11 @@ HEAVY := c-leaks operations
 # These run what PACKAGING has built.
 PORTS := portable musl windows-run arm64
 
-ALL_FAST := $(STATIC) $(CORE_PARTS) $(FAST) $(TIMING)
+ALL_FAST := $(CORE_PARTS) $(FAST) $(TIMING)
+ALL_CI := $(STATIC) $(CI_TESTS)
 ALL_SLOW := $(SLOW) $(INSTALLING) $(COMPUTING) $(PACKAGING) $(HEAVY) $(PORTS)
-UNKNOWN_PARTS = $(filter-out $(ALL_FAST) $(ALL_SLOW),$(PARTS))
+ALL_PARTS := $(ALL_FAST) $(ALL_CI) $(ALL_SLOW)
+UNKNOWN_PARTS = $(filter-out $(ALL_PARTS),$(PARTS))
 lane = "$(filter $(PARTS),$(1))"
 two_lanes = $(call lane,$(1)) $(call lane,$(1))
 
@@ -37,29 +43,38 @@ check: setup-redis ## run a quick check of the core: lint, unit tests and the sc
 	  $(PLAIN_MAKE) test-unit test-sim-cases)
 
 .PHONY: test
-test: ## run the tests required for every change, and print the counts
+test: ## run the quick tests, and print the counts
 	@rm -rf $(LOGS)
 	@$(MAKE) test-parts PARTS='$(ALL_FAST)'
 
+.PHONY: ci ci-checks
+ci: ## run what every change must pass: `make test`, lint, Java's quick tests and the comparisons with released commits
+	@failed=0; $(MAKE) test || failed=1; $(MAKE) ci-checks || failed=1; exit $$failed
+
+ci-checks: ## run what `make ci` adds to `make test` (internal)
+	@$(MAKE) test-parts PARTS='$(ALL_CI)'
+
 .PHONY: test-all
-test-all: ## run `make test`, then the slow and rarely affected tests, and print the total counts
+test-all: ## run `make ci`, then the slow and rarely affected tests, and print the total counts
 	@failed=0; $(MAKE) test || failed=1; echo "== make test took $$SECONDS s"; \
 	$(MAKE) test-slow || failed=1; exit $$failed
 
 .PHONY: test-slow
 test-slow: ## run what `make test-all` adds to `make test`
-	@$(MAKE) test-parts PARTS='$(ALL_SLOW)'
+	@$(MAKE) test-parts PARTS='$(ALL_CI) $(ALL_SLOW)'
 
 # The counts include the logs of earlier parts, back to the last `make test`.
 .PHONY: test-parts
 test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
-	$(if $(PARTS),,$(error set PARTS to some of: $(ALL_FAST) $(ALL_SLOW)))
-	$(if $(UNKNOWN_PARTS),$(error unknown PARTS: $(UNKNOWN_PARTS). The parts are: $(ALL_FAST) $(ALL_SLOW)))
+	$(if $(PARTS),,$(error set PARTS to some of: $(ALL_PARTS)))
+	$(if $(UNKNOWN_PARTS),$(error unknown PARTS: $(UNKNOWN_PARTS). The parts are: $(ALL_PARTS)))
 	$(if $(filter $(ALL_SLOW),$(PARTS)),$(SETUP) $(ALL_GROUPS))
+	$(if $(filter java-%,$(PARTS)),$(SETUP) java)
 	@$(MAKE) test-build PROFILE=ci
 	@PREPARE=test-install tools/parts.sh \
 	  --background $(call lane,$(STATIC) $(COMPUTING)) $(call lane,$(CORE_PARTS)) \
 	  --then $(call two_lanes,$(FAST)) \
+	  --then $(call lane,$(CI_TESTS)) \
 	  --then $(call lane,$(SLOW)) $(call lane,$(INSTALLING) $(SLOW)) --idle $(call lane,$(PACKAGING)) \
 	  --then $(call lane,$(HEAVY)) \
 	  --then $(call two_lanes,$(PORTS)) \
@@ -77,7 +92,7 @@ test-build: ## compile the libraries and install the tools that the tests need
 	$(SETUP) redis sqlite tls databases cxx libuv
 	@$(call together, \
 	  cargo build --profile ci -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests, \
-	  $(PLAIN_MAKE) $(patsubst %,%/.made,$(TOOLS) $(TARGET)/programs $(TARGET)/lint-tools bindings-node/node_modules $(TARGET)/test-python))
+	  $(PLAIN_MAKE) $(patsubst %,%/.made,$(TOOLS) $(TARGET)/programs bindings-node/node_modules $(TARGET)/test-python))
 
 # This leaves a core free for much of the time, so the parts without deadlines start beside it.
 test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) ## build the test programs, and install the packages for the tests

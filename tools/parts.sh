@@ -33,6 +33,7 @@ lane() {
 }
 
 start_idle_lane() {
+    [ -n "$1" ] || return 1
     # It builds in a copy of target/ci, or the other lanes would wait for its cargo lock.
     [ -d target/behind ] || { mkdir target/behind && cp -a target/ci target/behind; } || exit
     # With `nice` alone, a process keeps its core for a while after a test wakes up.
@@ -55,7 +56,7 @@ for part in $parts; do rm -f "$logs/$part".{end,log}; done
 lanes=()
 while [ $# -gt 0 ]; do
     case $1 in
-    --idle) shift; start_idle_lane "$1"; lanes+=($!) ;;
+    --idle) shift; start_idle_lane "$1" && lanes+=($!) ;;
     --background) shift; start_idle_lane "$1" ;;
     --then) for lane in "${lanes[@]}"; do wait "$lane"; done; lanes=() ;;
     --alone) shift; wait; start_lane "$1"; wait; lanes=() ;;

@@ -1,4 +1,4 @@
-# What every change needs: the same as `make test` on a developer's machine.
+# What every change needs: the same as `make ci` on a developer's machine.
 name: test
 on: [push, pull_request]
 permissions:
@@ -6,7 +6,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with: { fetch-depth: 0 } # tests/compatibility reads the released commits

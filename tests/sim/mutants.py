@@ -1,5 +1,6 @@
 """`make mutants`: checks that the simulation finds each bug in mutants.toml. Arguments select the mutants whose names contain one of them.
-`--none ARGS` runs the simulation with these arguments and no mutant. `--check` only verifies that every edit still applies.
+`--none ARGS` runs the simulation with these arguments and no mutant. `--check` only verifies that every edit still applies,
+and `--compiles` that the result compiles.
 
 All mutants are compiled into one copy of the core, because each build takes a minute. The MUTANT environment variable selects the active one.
 """
@@ -46,7 +47,7 @@ def mutated_sources():
     return files
 
 
-def build():
+def write_copy() -> None:
     sources = mutated_sources()
     # A file that has moved would clash with its new module.
     for path in set(COPY.glob("mutated/**/*.rs")) - {COPY / name for name in sources}:
@@ -56,6 +57,18 @@ def build():
         if not path.exists() or path.read_text() != text:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
+
+
+def check_copy() -> None:
+    """Type-checks the copy. The wrapper lets it reuse the dependencies that clippy has checked."""
+    write_copy()
+    command = ["cargo", "check", "--quiet", "--profile", "ci", "--target-dir", str(TARGET), "-p", "quorlock-sim"]
+    subprocess.run(command, cwd=COPY, env=os.environ | {"RUSTC_WRAPPER": str(ROOT / "tests/sim/rustc.sh")}, check=True)
+    print(f"ok the copy with {len(MUTANTS)} mutants compiles")
+
+
+def build():
+    write_copy()
     subprocess.run([ROOT / "tests/sim/cargo.sh", "build", "--target-dir", TARGET], cwd=COPY, check=True)
 
 
@@ -120,6 +133,9 @@ def killed(name):
 if __name__ == "__main__":
     if sys.argv[1:] == ["--check"]:
         mutated_sources()
+        sys.exit()
+    if sys.argv[1:] == ["--compiles"]:
+        check_copy()
         sys.exit()
     build()
     if sys.argv[1:2] == ["--none"]:

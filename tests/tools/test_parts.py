@@ -74,6 +74,11 @@ def test_nothing_runs_beside_a_part_that_runs_alone(tree):
     assert steps(tree, "--background", "step-a", "--alone", "step-b", "step-c") == "+a -a +b -b +c -c"
 
 
+def test_an_empty_idle_lane_does_not_copy_the_build(tree):
+    assert steps(tree, "--background", "", "--idle", "", "step-a") == "+a -a"
+    assert not (tree / "target/behind").exists()
+
+
 def test_a_second_run_repeats_its_parts(tree):
     assert [steps(tree, "step-a"), steps(tree, "step-a")] == ["+a -a", "+a -a +a -a"]
 
@@ -98,6 +103,16 @@ def test_every_part_is_a_target_and_has_a_lane():
     assert parts <= set(re.findall(r"^  make test-(\S+)", make("help").stdout, re.M))
     assert scheduled(parts) == parts
     assert scheduled(["java", "timing"]) == {"java", "timing"}
+
+
+def parts_of(target):
+    return set(" ".join(re.findall(r"test-parts PARTS='(.*?)'", make("--dry-run", "MAKE=make", target).stdout)).split())
+
+
+def test_ci_adds_the_checks_to_the_tests_and_test_all_has_every_part():
+    test, ci, everything = map(parts_of, ["test", "ci", "test-all"])
+    assert test < ci and ci - test == {"lint", "header", "mutants-build", "compatibility-fast", "java-lint", "java-fast"}
+    assert everything == set(re.search(r"some of: ([^.]+)", make("--dry-run", "test-parts", "PARTS=").stderr)[1].split())
 
 
 @pytest.fixture
@@ -129,7 +144,7 @@ def test_a_case_filter_must_match_a_test(monkeypatch, target, matches):
 
 def test_help_starts_with_the_everyday_targets():
     first = re.findall(r"^  make (\S+)", make("help").stdout.partition("\n\n")[0], re.M)
-    assert len(first) == 15 and first[:3] == ["check", "test", "test-all"]
+    assert len(first) == 16 and first[:4] == ["check", "test", "ci", "test-all"]
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
