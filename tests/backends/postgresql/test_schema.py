@@ -2,6 +2,7 @@
 
 from bed import ROOT
 from databases import program
+from programs import eventually
 from shared_fixtures import on_backends
 
 from ..helpers import KEY, SCHEMA_VERSION_QUERY, assert_refused
@@ -46,6 +47,30 @@ def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, poo
     assert before <= set(server.sql(signatures).splitlines())
     assert server.sql(f"SET ROLE app; SELECT quorlock.release('{KEY}', '{token}', 0, 1000000)") == "t"
     assert client.acquire("job", wait=0).release()
+
+
+def test_a_holder_and_a_waiter_of_schema_version_4_share_the_queue_with_this_version(server, drop_schema, connect, pool):
+    server.sql((ROOT / "tests/formats/5/postgresql.sql").read_text())
+    server.sql(GRANTS.format("app"))
+    holder, waiter = "1" * 73, "2" * 73
+
+    def take(token):
+        return server.sql(f"SET ROLE app; SELECT got FROM quorlock.take('{KEY}', '{token}', {2**32}, {2**32}, 600000000, 'old', 600000000, 60000000)")
+
+    def release(token):
+        return server.sql(f"SET ROLE app; SELECT quorlock.release('{KEY}', '{token}', 0, 60000000)") == "t"
+
+    first = int(take(holder))
+    assert take(waiter) == ""
+    client = connect()
+    last = pool.submit(client.acquire, "job", wait=60)
+    eventually(lambda: client.inspect("job").waiters == 2)
+    # An administrator's client upgrades the schema, if there is a later version.
+    assert connect(server.url_of("admin")).inspect("job").holder.label == "old"
+    assert release(holder)
+    second = int(take(waiter))
+    assert not last.done() and release(waiter)
+    assert first < second < last.result().fence and last.result().release()
 
 
 def test_listing_jobs_names_the_grant_that_it_needs(server, url, drop_schema, connect, start):
