@@ -1,4 +1,6 @@
 //! Support for language bindings: runs a future on quorlock's runtime with a callback, or blocks on it while checking for signals.
+//!
+//! Items that were added after commit ad2fd6ce are unstable: any release may change or remove them.
 
 use crate::client::{Client, ServerStatus};
 use crate::error::{Error, LostReason, Result};

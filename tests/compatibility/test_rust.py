@@ -5,6 +5,7 @@ import json
 import os
 import re
 import tomllib
+from copy import deepcopy
 
 import pytest
 
@@ -14,6 +15,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
 # A build folder of its own, because RUSTC_BOOTSTRAP makes cargo rebuild some dependencies.
 BUILD = ROOT / "target/compatibility"
+# What `bridge` gained after this release is unstable.
+LAST_WITH_STABLE_BRIDGE = "ad2fd6ce"
 SYNTAX = {
     "borrowed_ref": "&{}",
     "raw_pointer": "*{}",
@@ -44,9 +47,19 @@ def rustdoc(tree):
     for item in crate["index"].values():
         item["attrs"] = [attribute for attribute in item["attrs"] if attribute != {"other": "#[doc(hidden)]"}]
     # `memory_parts` was never documented. It exposes the in-memory engine's internals to this repository's own tests.
-    root = crate["index"][str(crate["root"])]["inner"]["module"]
-    root["items"] = [id for id in root["items"] if crate["index"][str(id)]["inner"].get("use", {}).get("name") != "memory_parts"]
-    return crate
+    return without(crate, "memory_parts")
+
+
+def name_of(item):
+    return item["name"] or item["inner"]["use"]["name"]
+
+
+def without(crate, name):
+    """Returns the crate without one of its top-level items."""
+    root = deepcopy(crate["index"][str(crate["root"])])
+    module = root["inner"]["module"]
+    module["items"] = [id for id in module["items"] if name_of(crate["index"][str(id)]) != name]
+    return crate | {"index": crate["index"] | {str(crate["root"]): root}}
 
 
 def semver_breaks(old, new, folder):
@@ -75,7 +88,7 @@ def public_items(crate):
         else:
             found[path] = item
             for child in children(crate, item):
-                visit(f"{path}::{child['name'] or child['inner']['use']['name']}", child)
+                visit(f"{path}::{name_of(child)}", child)
 
     def aliased(target):
         path = target.get("resolved_path")
@@ -144,15 +157,17 @@ def signatures(crate, released_paths):
     return found
 
 
-def breaks(release, tree, folder):
+def breaks(release, tree, folder, *, stable_bridge=True):
     old, new = rustdoc(release), rustdoc(tree)
+    if not stable_bridge:
+        old = without(old, "bridge")
     paths = public_items(old)
     removed_features = [f"the feature {name} was removed" for name in features(release) if name not in features(tree) and name[0] != "_"]
     return semver_breaks(old, new, folder) + compare(signatures(old, paths), signatures(new, paths)) + removed_features
 
 
 def new_exhaustive_types(release, tree):
-    old, crate = public_items(rustdoc(release)), rustdoc(tree)
+    old, crate = public_items(rustdoc(release)), without(rustdoc(tree), "bridge")
     items = public_items(crate)
     released_ids = {item["id"] for path, item in items.items() if path in old}
 
@@ -168,7 +183,8 @@ def new_exhaustive_types(release, tree):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_released_api_is_unchanged(released, release, tmp_path):
-    assert_compatible("rust", release, breaks(released(release), ROOT, tmp_path))
+    stable_bridge = RELEASES.index(release) >= RELEASES.index(LAST_WITH_STABLE_BRIDGE)
+    assert_compatible("rust", release, breaks(released(release), ROOT, tmp_path, stable_bridge=stable_bridge))
 
 
 def test_new_enums_and_structs_with_public_fields_are_non_exhaustive(released):
@@ -210,4 +226,5 @@ def test_breaks_are_reported_and_hiding_is_allowed(released, tmp_path):
     found = breaks(release, tmp_path, tmp_path)
     assert_reported(found, *expected)
     assert len(found) == len(expected), found
+    assert sorted(breaks(release, tmp_path, tmp_path, stable_bridge=False)) == sorted(message for message in found if "::bridge::" not in message)
     assert sorted(new_exhaustive_types(release, tmp_path)) == [f"quorlock::{name} must be #[non_exhaustive]" for name in ["NewEnum", "NewStruct"]]
