@@ -24,6 +24,9 @@ for file in pkgconfig/quorlock.pc cmake/quorlock/quorlock-config.cmake cmake/quo
     sed "s|@PREFIX@|$prefix|; s|@LIBDIR@|$shown|; s|@VERSION@|$version|" "$here/${file##*/}.in" >"$lib/$file"
 done
 
+# The rest takes many seconds, which the demo and some tests do not need.
+[ -z "${QUORLOCK_SHARED_ONLY:-}" ] || exit 0
+
 # Links the static library into one object that exports only our functions. Otherwise a program that links a second Rust library would have
 # duplicate symbols from Rust's standard library. Without GNU ld, the library is left unchanged. For cross builds, BINUTILS is the prefix of
 # the tools' names.

@@ -14,6 +14,7 @@ rm -rf "$work"
 mkdir -p "$work/panic"
 cargo build --quiet --profile ci -p quorlock-tests --bin quorlock-testbed
 cargo build --quiet --profile ci -p quorlock-c
+[ "$*" != timing ] || export QUORLOCK_SHARED_ONLY=1
 PREFIX=$prefix bindings-c/install.sh "$built"
 
 export QUORLOCK_TESTBED="${QUORLOCK_TESTBED:-$built/quorlock-testbed}"

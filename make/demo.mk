@@ -9,7 +9,7 @@ demo: ## show four languages sharing one lock while servers crash; writes target
 
 .PHONY: demo-run
 demo-run: demo-build wheel npm ## run the demo with the packages of PROFILE
-	$(MAKE) install PREFIX=$(abspath $(TARGET)/demo/prefix) LIBDIR= DESTDIR= PROFILE=$(PROFILE)
+	QUORLOCK_SHARED_ONLY=1 $(MAKE) install PREFIX=$(abspath $(TARGET)/demo/prefix) LIBDIR= DESTDIR= PROFILE=$(PROFILE)
 	DIST=$(DIST) PREFIX=$(TARGET)/demo/prefix PROFILE=$(PROFILE) demo/run.sh
 
 # One cargo call builds everything, which keeps all cores busy.
