@@ -6,7 +6,7 @@ use crate::exit::{self, Failure, Outcome};
 use crate::settings::Settings;
 use crate::show::{GREEN, RED, YELLOW, paint};
 use crate::{escape, ping};
-use quorlock::bridge::{Check, Finding, block_on, diagnose};
+use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose};
 use serde_json::{Value, json};
 
 /// How many servers, or different details, one entry names. The JSON has all.
@@ -63,6 +63,7 @@ pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcom
 }
 
 fn to_json((status, finding): &(Status, &Finding)) -> Value {
+    let remedies = finding.risk.map(|risk| risk.remedies()).unwrap_or_default();
     json!({
         "check": finding.check.name(),
         "server": finding.server,
@@ -75,7 +76,21 @@ fn to_json((status, finding): &(Status, &Finding)) -> Value {
         "detail": finding.detail,
         "effect": finding.risk.map(|risk| risk.effect()),
         "fix": finding.risk.map(|risk| risk.fix()),
+        "cost": remedies.first().map(|(_, cost)| cost),
+        "alternatives": remedies.iter().skip(1).map(|(fix, cost)| json!({"fix": fix, "cost": cost})).collect::<Value>(),
+        "fenced": finding.risk.map(|risk| risk.is_fenced()),
     })
+}
+
+fn advice(check: Check, risk: Risk) -> Vec<String> {
+    let mut lines = vec![format!("Effect: {}", risk.effect())];
+    if risk.is_fenced() {
+        lines.push(format!("Fencing covers this: if your writes check fencing tokens, pass --accept {}", check.name()));
+    }
+    for (index, (fix, cost)) in risk.remedies().into_iter().enumerate() {
+        lines.extend([format!("{}: {fix}", if index == 0 { "Fix" } else { "Or" }), format!("Cost: {cost}")]);
+    }
+    lines
 }
 
 /// Returns one entry for each outcome of each check, however many servers have it.
@@ -109,9 +124,7 @@ fn report(findings: &[(Status, &Finding)]) -> Vec<String> {
             Status::Ok => vec![format!("{}; the others are ok too", with_servers(&details[0]))],
             _ => shorten(details.iter().map(with_servers).collect(), MAX_LISTED),
         };
-        text.extend(
-            risk.iter().flat_map(|risk| [format!("Effect: {}", risk.effect()), format!("Fix: {}", risk.fix())]),
-        );
+        text.extend(risk.into_iter().flat_map(|risk| advice(check, risk)));
         lines.extend(format_entry(status, check.name(), &text));
     }
     if !skipped.is_empty() {

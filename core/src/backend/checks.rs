@@ -3,7 +3,7 @@
 
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::error::backend::BackendError;
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{Check, NO_COST, Risk};
 use crate::runtime::clock::{Clock, SystemClock};
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -15,30 +15,29 @@ pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Fences follow the clocks, and the scripts accept this much difference.
 const MAX_OFFSET_MS: u64 = 500;
 
-const UNREACHABLE: Risk = Risk::new(
-    Check::Reachable,
-    "a server is unusable, so fewer failures are tolerated",
-    "start it, or correct the URL",
-);
 const UNUSABLE: Risk = Risk::new(
     Check::Reachable,
     "a server is unusable, so fewer failures are tolerated",
-    "remove that cause; for a rejected connection, correct the credentials, the permissions or the TLS settings",
+    "remove that cause, on the server or in the URL, credentials or TLS settings",
+    NO_COST,
 );
 pub(crate) const POLLS: Risk = Risk::new(
     Check::Fifo,
     "cannot subscribe to notifications: waiters fall back to polling at least every 0.5 s, and are not served in FIFO order",
     "connect directly, or through a pooler in session mode; on Redis, also allow SUBSCRIBE",
+    "each client keeps one or two server connections to itself",
 );
 const CLOCKS_DIFFER: Risk = Risk::new(
     Check::Clock,
     "a clock that is stepped expires locks early, and fencing tokens can fall after a failover",
     "synchronize all machines with NTP, and let it slew the servers' clocks",
+    "slewing takes about half an hour for each second of offset; stop all holders before you step a clock instead",
 );
 const FEW_CONNECTIONS: Risk = Risk::new(
     Check::Connections,
     "a holder that cannot reconnect loses its lease",
-    "raise that limit, or close connections",
+    "close unused connections, or raise that limit",
+    "more connections use more memory; PostgreSQL's max_connections and ZooKeeper's limit need a restart, standbys first",
 );
 
 /// The outcome of one check on one server.
@@ -68,11 +67,9 @@ pub(crate) fn risk_if(is_present: bool, risk: Risk, detail: impl Display) -> Ver
     Ok((is_present.then_some(risk), detail.to_string()))
 }
 
-/// The verdict on a server that cannot be used. Starting it helps only if nothing has answered.
+/// The verdict on a server that cannot be used.
 pub(crate) fn unusable(cause: &str) -> Verdict {
-    let signs = ["connection refused", "no answer", "not connected", "resolve", "did not complete the handshake"];
-    let is_silent = signs.iter().any(|it| cause.contains(it));
-    risk_if(true, if is_silent && !cause.contains("TLS") { UNREACHABLE } else { UNUSABLE }, cause)
+    risk_if(true, UNUSABLE, cause)
 }
 
 impl Finding {
@@ -175,19 +172,6 @@ pub(crate) mod tests {
         assert_eq!(facts("ab:1 a:2\r").get("a"), Ok(2));
         assert_eq!(facts("a:x").get::<u8>("a"), Err("the server does not report a".to_owned()));
         assert_eq!(Facts(Err("denied".to_owned())).text("a"), Err("cannot read a: denied".to_owned()));
-    }
-
-    #[test]
-    fn only_a_silent_server_needs_to_be_started() {
-        for (cause, expected) in [
-            ("connection refused", UNREACHABLE),
-            ("no answer within 3000 ms", UNREACHABLE),
-            ("wrong user or password", UNUSABLE),
-            ("NOPERM this user has no permissions", UNUSABLE),
-            ("no answer to the TLS handshake", UNUSABLE),
-        ] {
-            assert_eq!(unusable(cause).unwrap().0, Some(expected), "{cause}");
-        }
     }
 
     #[test]

@@ -45,28 +45,60 @@ checks! {
     Members "members",
 }
 
+/// The steps that remove a risk, and what they cost. Commands to run are in backticks.
+pub(crate) type Remedy = (&'static str, &'static str);
+
+/// The cost of a fix that disturbs nothing.
+pub(crate) const NO_COST: &str = "none";
+/// The cost of a fix that moves the locks to other servers.
+pub(crate) const COST_OF_MOVING: &str =
+    "all clients must stop for the switch, because the old and the new URLs do not exclude each other";
+
 /// Something that can give a lock two holders, lose it, or break the order of its waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Risk {
-    /// What can happen. If a client logs it, it may end with the fix.
+    /// What can happen. If a client logs it, the fix may follow.
     pub(crate) message: &'static str,
     fix: &'static str,
+    cost: &'static str,
+    alternatives: &'static [Remedy],
+    is_fenced: bool,
     pub(crate) check: Check,
 }
 
 impl Risk {
-    pub(crate) const fn new(check: Check, message: &'static str, fix: &'static str) -> Risk {
-        Risk { message, fix, check }
+    /// Pass the fix that least affects the server's other users.
+    pub(crate) const fn new(check: Check, message: &'static str, fix: &'static str, cost: &'static str) -> Risk {
+        Risk { message, fix, cost, alternatives: &[], is_fenced: false, check }
+    }
+
+    pub(crate) const fn or(self, alternatives: &'static [Remedy]) -> Risk {
+        Risk { alternatives, ..self }
+    }
+
+    /// See [`Risk::is_fenced`].
+    pub(crate) const fn fenced(self) -> Risk {
+        Risk { is_fenced: true, ..self }
     }
 
     /// Returns what can happen.
     pub fn effect(&self) -> &'static str {
-        self.message.trim_end_matches(self.fix).trim_end_matches([':', ';', ' '])
+        self.message.split_once(self.fix).map_or(self.message, |(effect, _)| effect.trim_end_matches([':', ';', ' ']))
     }
 
-    /// Returns the setting or the step that removes the risk.
+    /// Returns the preferred setting or step that removes the risk.
     pub fn fix(&self) -> &'static str {
         self.fix
+    }
+
+    /// Returns each fix with its cost, the preferred one first. One of them is enough.
+    pub fn remedies(&self) -> Vec<(&'static str, &'static str)> {
+        [&[(self.fix, self.cost)], self.alternatives].concat()
+    }
+
+    /// Returns whether a resource that checks fencing tokens is safe from this risk.
+    pub fn is_fenced(&self) -> bool {
+        self.is_fenced
     }
 }
 

@@ -5,7 +5,7 @@ use super::version;
 use crate::backend::checks::{Finding, Verdict, ok, risk_if, step, unusable};
 use crate::backend::database::{Database, Node};
 use crate::error::backend::BackendError;
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{COST_OF_MOVING, Check, Risk};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ const SEVERAL_CLUSTERS: Risk = Risk::new(
     Check::Members,
     "each cluster grants the same lock, which admits a second holder",
     "list only the members of one cluster in the URL",
+    COST_OF_MOVING,
 );
 
 pub(super) async fn examine_members(database: &Arc<Database>, nodes: Vec<Node>) -> Vec<Finding> {

@@ -15,7 +15,8 @@ const REVOKES_LEASES: Risk = Risk::new(
     Check::Version,
     "this etcd version can revoke a renewed lease after its leader stalls, which admits a second holder: upgrade to 3.4.31, 3.5.13 or later",
     "upgrade to 3.4.31, 3.5.13 or later",
-);
+    "each member restarts in turn, and all requests wait while a new leader is elected",
+).fenced();
 
 /// Parses `MAJOR.MINOR.PATCH`, with any suffix such as `-rc.1`.
 fn parse(version: &str) -> Option<Version> {

@@ -4,7 +4,7 @@ use super::pool::{self, Pool};
 use super::queue;
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::backend::database::{DbResult, ignore_server_error};
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{COST_OF_MOVING, Check, Risk};
 use std::sync::Arc;
 
 /// Each returns names and values, and needs no privilege. The session's `max_user_connections` includes the account's own limit.
@@ -12,7 +12,7 @@ const QUERIES: [&str; 4] = [
     "SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on', 'max_connections', \
      'max_user_connections', 'group_replication_group_name', 'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', \
      'rpl_semi_sync_master_wait_for_slave_count', 'rpl_semi_sync_source_wait_for_replica_count', 'rpl_semi_sync_master_wait_no_slave', \
-     'rpl_semi_sync_source_wait_no_replica')",
+     'rpl_semi_sync_source_wait_no_replica', 'version')",
     "SHOW GLOBAL STATUS WHERE Variable_name IN ('Threads_connected', 'Slaves_connected', 'Rpl_semi_sync_master_status', \
      'Rpl_semi_sync_source_status')",
     "SELECT 'user_sessions', COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1)",
@@ -24,28 +24,82 @@ const MIN_SEMISYNC_TIMEOUT_MS: u64 = 3_600_000;
 const FORGETS: Risk = Risk::new(
     Check::Persistence,
     "a crash or a power failure can lose a held lock, which admits a second holder",
-    "set innodb_flush_log_at_trx_commit = 1, and with a binary log, sync_binlog = 1",
-);
+    "run `SET GLOBAL innodb_flush_log_at_trx_commit = 1` and `SET GLOBAL sync_binlog = 1`, and add both settings to my.cnf",
+    "every commit waits for the disk, your application's too",
+)
+.fenced();
 const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
     "a failover can promote a replica that lacks a lock, which admits a second holder",
-    "enable semisynchronous replication, with a timeout of at least an hour (rpl_semi_sync_master_timeout)",
-);
+    "move the locks to etcd, ZooKeeper or a Redis quorum",
+    COST_OF_MOVING,
+)
+.fenced();
+const COST_OF_SEMISYNC: &str =
+    "every commit waits for a replica, and hangs for up to an hour while all replicas are down, your application's too";
 const NOT_LOGGED: Risk = Risk::new(
     Check::Replication,
     "no replica receives the locks, so a failover admits a second holder",
-    "change binlog_do_db or binlog_ignore_db, so that the binary log includes this database",
+    "put a database that the binary log includes into quorlock's URL",
+    COST_OF_MOVING,
+)
+.fenced();
+const POLLS: Risk = Risk::new(
+    Check::Fifo,
+    "waiters poll, and are not served in FIFO order",
+    "use a server on which GET_LOCK works",
+    COST_OF_MOVING,
 );
-const POLLS: Risk =
-    Risk::new(Check::Fifo, "waiters poll, and are not served in FIFO order", "use a server on which GET_LOCK works");
+
+/// The advice on semisynchronous replication, in the names that a server accepts.
+struct Semisync {
+    wait_without_replica: &'static str,
+    failover_loses: Risk,
+}
+
+/// MariaDB, and MySQL's original plugins.
+const MASTER_NAMES: Semisync = Semisync {
+    wait_without_replica: "rpl_semi_sync_master_wait_no_slave",
+    failover_loses: FAILOVER_LOSES.or(&[(
+        "on each replica, run `SET GLOBAL rpl_semi_sync_slave_enabled = 1`, and restart replication. Then on the primary, run \
+         `SET GLOBAL rpl_semi_sync_master_timeout = 3600000`, `SET GLOBAL rpl_semi_sync_master_wait_no_slave = 1` and \
+         `SET GLOBAL rpl_semi_sync_master_enabled = 1`. Add these settings to my.cnf. If they are unknown, first install the plugins \
+         semisync_slave and semisync_master",
+        COST_OF_SEMISYNC,
+    )]),
+};
+/// The plugins of MySQL 8.0.26 and later.
+const SOURCE_NAMES: Semisync = Semisync {
+    wait_without_replica: "rpl_semi_sync_source_wait_no_replica",
+    failover_loses: FAILOVER_LOSES.or(&[(
+        "on each replica, run `INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'` and \
+         `SET PERSIST rpl_semi_sync_replica_enabled = 1`, and restart replication. Then on the primary, run \
+         `INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'`, `SET PERSIST rpl_semi_sync_source_timeout = 3600000`, \
+         `SET PERSIST rpl_semi_sync_source_wait_no_replica = 1` and `SET PERSIST rpl_semi_sync_source_enabled = 1`. Skip a plugin that \
+         is installed",
+        COST_OF_SEMISYNC,
+    )]),
+};
+
+/// A plugin that is loaded decides the names, and otherwise the version.
+fn semisync(facts: &Facts) -> Semisync {
+    let version = facts.text("version").unwrap_or_default();
+    let numbers: Vec<u32> = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
+    let is_renamed = match facts.text("rpl_semi_sync_master_timeout") {
+        Ok(_) => facts.text("rpl_semi_sync_source_timeout").is_ok(),
+        Err(_) => !version.contains("MariaDB") && numbers[..] >= [8, 0, 26][..],
+    };
+    if is_renamed { SOURCE_NAMES } else { MASTER_NAMES }
+}
 
 pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<[(Check, Verdict); 4]> {
     let mut text = String::new();
     for query in QUERIES {
         for row in ignore_server_error(pool.rows(query).await)? {
-            // MySQL 8 has renamed these.
-            let name = row.get::<String>(0)?.replace("_source", "_master").replace("_replica_", "_slave_");
-            text += &format!("{}:{}\n", name.replace("no_replica", "no_slave"), row.get::<String>(1)?);
+            // MySQL 8 has renamed these. The checks use the old names.
+            let (name, value): (String, String) = (row.get(0)?, row.get(1)?);
+            let old_name = name.replace("_source", "_master").replace("_replica", "_slave");
+            text += &format!("{name}:{value}\n{old_name}:{value}\n");
         }
     }
     // Only MariaDB has that counter. MySQL's list needs the privilege REPLICATION SLAVE.
@@ -111,19 +165,16 @@ fn replication(facts: &Facts) -> Verdict {
     if replicas == 0 {
         return ok("no replica is connected");
     }
+    let Semisync { wait_without_replica, failover_loses, .. } = semisync(facts);
     if facts.text("Rpl_semi_sync_master_status").unwrap_or_default() != "ON" {
-        return risk_if(true, FAILOVER_LOSES, "replication is asynchronous");
+        return risk_if(true, failover_loses, "replication is asynchronous");
     }
     let timeout: u64 = facts.get("rpl_semi_sync_master_timeout")?;
     if timeout < MIN_SEMISYNC_TIMEOUT_MS {
-        return risk_if(true, FAILOVER_LOSES, format!("replication becomes asynchronous after {timeout} ms"));
+        return risk_if(true, failover_loses, format!("replication becomes asynchronous after {timeout} ms"));
     }
     if facts.text("rpl_semi_sync_master_wait_no_slave")? != "ON" {
-        return risk_if(
-            true,
-            FAILOVER_LOSES,
-            "rpl_semi_sync_master_wait_no_slave is OFF, so the timeout does not apply",
-        );
+        return risk_if(true, failover_loses, format!("{wait_without_replica} is OFF, so the timeout does not apply"));
     }
     let confirmed = match facts.get("rpl_semi_sync_master_wait_for_slave_count").unwrap_or(1) {
         required if required < replicas => {
@@ -169,6 +220,22 @@ mod tests {
         ] {
             let facts = facts(&format!("innodb_flush_log_at_trx_commit:{flush} {rest}"));
             assert_eq!(status(persistence(&facts)), expected, "{flush} {rest}");
+        }
+    }
+
+    #[test]
+    fn the_advice_uses_the_names_of_the_loaded_plugin_or_else_of_the_version() {
+        for (server, expected) in [
+            ("version:5.7.44-log", "master"),
+            ("version:8.0.25", "master"),
+            ("version:8.0.26-16", "source"),
+            ("version:9.6.0", "source"),
+            ("version:10.2.44-MariaDB", "master"),
+            ("version:8.4.0 rpl_semi_sync_master_timeout:1", "master"),
+            ("version:8.4.0 rpl_semi_sync_master_timeout:1 rpl_semi_sync_source_timeout:1", "source"),
+        ] {
+            let (fix, _) = semisync(&facts(server)).failover_loses.remedies()[1];
+            assert!(fix.contains(&format!("rpl_semi_sync_{expected}_timeout")), "{server}");
         }
     }
 

@@ -8,6 +8,7 @@ use crate::net::risks::{Check, Risk};
 /// Only privileged users see a receiver's state, so names are compared.
 pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10)) FROM (\
     SELECT name, setting AS value FROM pg_catalog.pg_settings WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names') \
+    UNION ALL SELECT 'neon_timeline', nullif(current_setting('neon.timeline_id', true), '') \
     UNION ALL SELECT 'subscribers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
         WHERE application_name IN ('pg_receivewal', 'barman_receive_wal') OR (state = 'streaming' AND replay_lsn IS NULL) \
         OR pid IN (SELECT active_pid FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical') \
@@ -28,26 +29,50 @@ pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10))
 const FORGETS: Risk = Risk::new(
     Check::Persistence,
     "a power failure can lose a held lock, which admits a second holder",
-    "set fsync = on",
-);
+    "run `ALTER SYSTEM SET fsync = on` and `SELECT pg_reload_conf()`, and then sync on the server's host",
+    "every commit waits for the disk, your application's too",
+)
+.fenced();
+const PROMOTES_STALE_STANDBY: &str = "a failover can promote a standby that lacks a lock, which admits a second holder";
 const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
-    "a failover can promote a standby that lacks a lock, which admits a second holder",
-    "set synchronous_standby_names, and synchronous_commit = on",
-);
-
+    PROMOTES_STALE_STANDBY,
+    "replicate only the locks synchronously: add options=-csynchronous_commit%3Don to quorlock's URL, and run \
+     `ALTER SYSTEM SET synchronous_commit = local`, `ALTER SYSTEM SET synchronous_standby_names = '*'` and `SELECT pg_reload_conf()`",
+    "no lock is granted or renewed while all standbys are down. Other commits then wait only if they use NOTIFY or their own \
+     synchronous_commit. A pooler may reject the URL parameter",
+)
+.or(&[(
+    "replicate everything synchronously: run `ALTER SYSTEM SET synchronous_commit = on`, \
+     `ALTER SYSTEM SET synchronous_standby_names = '*'` and `SELECT pg_reload_conf()`",
+    "every commit waits for a standby, and hangs while all standbys are down, your application's too",
+)])
+.fenced();
+const COMMITS_LOCALLY: Risk = Risk::new(
+    Check::Replication,
+    PROMOTES_STALE_STANDBY,
+    "add options=-csynchronous_commit%3Don to quorlock's URL",
+    "no lock is granted or renewed while the synchronous standbys are down. A pooler may reject the URL parameter",
+)
+.fenced();
 const SUBSCRIBER_CONFIRMS: Risk = Risk::new(
     Check::Replication,
-    "a failover can promote a standby that lacks a lock, which admits a second holder",
-    "list only physical standbys in synchronous_standby_names, by name",
-);
+    PROMOTES_STALE_STANDBY,
+    "list only physical standbys in synchronous_standby_names, by their application_name in pg_stat_replication",
+    "every synchronous commit hangs while those standbys are down or misspelled, your application's too",
+)
+.fenced();
 
-pub(super) fn judge(facts: &Facts) -> [(Check, Verdict); 3] {
-    [
-        (Check::Persistence, persistence(facts)),
-        (Check::Replication, replication(facts)),
-        (Check::Connections, connections(facts)),
-    ]
+pub(super) fn judge(facts: &Facts) -> Vec<(Check, Verdict)> {
+    let mut verdicts = vec![(Check::Connections, connections(facts))];
+    // Neon runs with fsync off, and its storage service appears as a synchronous standby.
+    if facts.text("neon_timeline").is_ok() {
+        let unknown = Err("Neon flushes and replicates in its storage service, which is not examined".to_owned());
+        verdicts.extend([(Check::Persistence, unknown.clone()), (Check::Replication, unknown)]);
+    } else {
+        verdicts.extend([(Check::Persistence, persistence(facts)), (Check::Replication, replication(facts))]);
+    }
+    verdicts
 }
 
 /// A grant turns `synchronous_commit` on if it is off.
@@ -61,9 +86,11 @@ fn replication(facts: &Facts) -> Verdict {
     if standbys == 0 && names.is_empty() {
         return ok("there is no standby");
     }
-    if names.is_empty() || facts.text("synchronous_commit")? == "local" {
-        let cause = if names.is_empty() { "synchronous_standby_names is empty" } else { "synchronous_commit is local" };
-        return risk_if(true, FAILOVER_LOSES, cause);
+    if names.is_empty() {
+        return risk_if(true, FAILOVER_LOSES, "synchronous_standby_names is empty");
+    }
+    if facts.text("synchronous_commit")? == "local" {
+        return risk_if(true, COMMITS_LOCALLY, "synchronous_commit is local");
     }
     if names.split('"').skip(1).step_by(2).any(|quoted| quoted.contains([',', '(', ')'])) || names.contains("\"\"") {
         return Err("cannot parse the quoted names in synchronous_standby_names".to_owned());

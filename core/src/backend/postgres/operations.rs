@@ -137,7 +137,7 @@ impl DatabaseSession for PostgreSql {
 
     async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
         let rows = self.connection.query(checks::FACTS, &[]).await?;
-        Ok(checks::judge(&Facts(Ok(column(rows.first(), 0)?))).into())
+        Ok(checks::judge(&Facts(Ok(column(rows.first(), 0)?))))
     }
 
     async fn close(&self) {

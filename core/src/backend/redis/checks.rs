@@ -1,40 +1,76 @@
 //! Judges the settings of one Redis server, from its replies to INFO and CONFIG GET. It uses no I/O.
 
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{COST_OF_MOVING, Check, NO_COST, Remedy, Risk};
 use std::time::Duration;
 
 /// The default `min-replicas-max-lag`. A primary that is cut off keeps granting locks for that many seconds.
 const MAX_LAG_S: u32 = 10;
 
+const RESTART_GUARD: Remedy = (
+    "set restart_guard in all clients",
+    "no new locks for max_ttl (a minute by default) after a restart or failover, and no TTL above max_ttl",
+);
+const CONFIRM_REPLICAS: Remedy = (
+    "set confirm_replicas to the number of replicas in all clients",
+    "no lock is granted or renewed while a replica is down, or after a failover until the old primary is back",
+);
+
 pub(super) const EVICTS: Risk = Risk::new(
     Check::Eviction,
-    "the server may evict locks when it runs out of memory: set maxmemory-policy to noeviction",
-    "set maxmemory-policy to noeviction",
-);
-const FORGETS: Risk = Risk::new(
+    "the server may evict locks when it runs out of memory: give the locks their own server, or set maxmemory-policy to noeviction, \
+     which makes a full server reject all writes",
+    "give the locks their own server",
+    COST_OF_MOVING,
+)
+.or(&[(
+    "run `CONFIG SET maxmemory-policy noeviction` and `CONFIG REWRITE`",
+    "a full server rejects locks and your application's writes, so never do this on a cache",
+)])
+.fenced();
+const FORGETS_WITHOUT_AOF: Risk = Risk::new(
     Check::Persistence,
     "a crash or a power failure can lose a held lock, which admits a second holder",
-    "set appendonly yes and appendfsync always in redis.conf, or with CONFIG SET and CONFIG REWRITE; or set restart_guard in all clients",
-);
+    RESTART_GUARD.0,
+    RESTART_GUARD.1,
+)
+.fenced();
+/// A server that starts with `appendonly yes` and no AOF ignores its snapshot, so the running server must write the AOF first.
+const FORGETS: Risk = FORGETS_WITHOUT_AOF.or(&[(
+    "on the running server, run `CONFIG SET appendonly yes`, and wait until `INFO persistence` shows aof_rewrite_in_progress:0, \
+     aof_rewrite_scheduled:0 and aof_last_bgrewrite_status:ok. Then run `CONFIG SET appendfsync always`, \
+     `CONFIG SET no-appendfsync-on-rewrite no` and `CONFIG REWRITE`",
+    "every write waits for the disk, your application's too. Do not edit redis.conf first: a server that restarts with appendonly yes \
+     before it has written its append-only file loses all its data",
+)]);
 const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
     "a failover can promote a replica that lacks a lock, which admits a second holder",
-    "set confirm_replicas to the number of replicas, or restart_guard, in all clients",
-);
+    RESTART_GUARD.0,
+    RESTART_GUARD.1,
+)
+.or(&[CONFIRM_REPLICAS])
+.fenced();
 const OLD_PRIMARY_GRANTS: Risk = Risk::new(
     Check::MinReplicas,
     "a primary that is cut off keeps granting locks after a failover",
-    "on all servers, set min-replicas-to-write to half of the replicas, rounded up, and min-replicas-max-lag to at most 10; with one \
-     replica, set confirm_replicas instead",
-);
+    CONFIRM_REPLICAS.0,
+    CONFIRM_REPLICAS.1,
+)
+.or(&[(
+    "with two or more replicas, run `CONFIG SET min-replicas-to-write N`, `CONFIG SET min-replicas-max-lag 10` and `CONFIG REWRITE` on \
+     all servers, where N is half of the replicas, rounded up",
+    "the primary rejects locks and your application's writes while fewer than N replicas are up",
+)])
+.fenced();
 const OTHER_MEMBERS: Risk = Risk::new(
     Check::Members,
     "clients with different server lists can both hold a lock, and put healthy servers under the restart guard",
-    "use the same URLs everywhere; if these are right, a server has restarted, and the next client or ping updates the list",
+    "use the same URLs everywhere; if these are right, a server was restarted or replaced, and the next client updates the list",
+    "the server that is new to the list is under the restart guard for max_ttl",
 );
 const GUARDED: Risk =
-    Risk::new(Check::TestLock, "the server grants no locks yet", "wait until its restart guard has ended");
+    Risk::new(Check::TestLock, "the server grants no locks yet", "wait until its restart guard has ended", NO_COST);
 
 /// How the client protects its locks from a server that loses them.
 #[derive(Clone, Copy)]
@@ -57,11 +93,14 @@ pub(super) fn persistence(info: &Facts, config: &Facts, protection: Protection) 
         return ok("the restart guard covers a restart");
     }
     if info.get::<u8>("aof_enabled")? == 0 {
-        return risk_if(true, FORGETS, "appendonly is no");
+        return match info.text("os").is_ok_and(|os| os.contains("ElastiCache")) {
+            true => risk_if(true, FORGETS_WITHOUT_AOF, "ElastiCache has no append-only file"),
+            false => risk_if(true, FORGETS, "appendonly is no"),
+        };
     }
     let fsync = config.text("appendfsync")?;
     if fsync == "always" && config.text("no-appendfsync-on-rewrite")? != "no" {
-        return risk_if(true, FORGETS, "no-appendfsync-on-rewrite overrides appendfsync: set it to no");
+        return risk_if(true, FORGETS, "no-appendfsync-on-rewrite overrides appendfsync");
     }
     risk_if(fsync != "always", FORGETS, format!("appendfsync is {fsync}"))
 }

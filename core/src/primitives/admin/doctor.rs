@@ -7,7 +7,7 @@ use crate::backend::interface::Backend;
 use crate::error::Result;
 use crate::lease::{client_handle::ClientHandle, client_state::ClientState};
 use crate::net::adaptive_timeout::{REQUEST_ROUND_TRIPS, SINGLE_SERVER_TIMEOUT};
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{Check, NO_COST, Risk};
 use crate::runtime;
 use futures_util::future::join_all;
 use std::net::IpAddr;
@@ -20,16 +20,20 @@ const CANNOT_GRANT: Risk = Risk::new(
     Check::TestLock,
     "the server grants no locks",
     "remove that cause; if this user may lock only some names, pass --prefix",
+    NO_COST,
 );
 const SHARED_HOST: Risk = Risk::new(
     Check::Independence,
     "one machine's failure restarts several servers of the quorum, which can lose a held lock",
     "run each server on a machine of its own",
-);
+    "more machines; move one server at a time, and wait for `quorlock ping --unguarded` in between",
+)
+.fenced();
 const TOO_SLOW: Risk = Risk::new(
     Check::Latency,
     "requests can time out, and leases can expire before they are renewed",
     "raise server_timeout or the TTL, or use a closer server",
+    "a longer timeout reports an outage later, and a longer TTL keeps the lock of a crashed holder longer",
 );
 
 /// What `ping` has found out about one server.

@@ -30,12 +30,15 @@ const LACKS_INFO: Risk = Risk::new(
     Check::RestartDetection,
     "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO",
     "allow INFO",
-);
+    "the user can read the server's statistics",
+).fenced();
 const CANNOT_RECORD_PROMOTION: Risk = Risk::new(
     Check::RestartDetection,
     "cannot record when the server was promoted: the restart guard starts again on each connection",
     "allow all keys under the key prefix",
-);
+    "the user can take and break every lock with that prefix",
+)
+.fenced();
 /// The timeout for recording a promotion, and the delay after a failed roster update.
 const BOOKKEEPING_TIME: Duration = Duration::from_secs(1);
 

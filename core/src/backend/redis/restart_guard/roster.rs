@@ -19,7 +19,9 @@ pub(super) const UNAVAILABLE: Risk = Risk::new(
     Check::RestartDetection,
     "cannot store the quorum's member list on the server: a new client may not notice that another server was replaced",
     "allow all keys under the key prefix",
-);
+    "the user can take and break every lock with that prefix",
+)
+.fenced();
 
 const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An unchanged roster is written again at this age, so that it does not expire.

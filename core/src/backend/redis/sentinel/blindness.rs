@@ -9,7 +9,7 @@ use crate::backend::redis::{
     info,
 };
 use crate::error::backend::BackendError;
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{Check, NO_COST, Risk};
 use crate::runtime::sync::Locked;
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
@@ -21,6 +21,7 @@ const UNREACHABLE: Risk = Risk::new(
     Check::Sentinels,
     "cannot reach the sentinels: a failover may go unnoticed, so locks are refused if the primary loses a replica",
     "start the sentinels, or correct the URL",
+    NO_COST,
 );
 
 impl Sentinels {

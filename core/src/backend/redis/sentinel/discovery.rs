@@ -27,7 +27,8 @@ const LACKS_DETAILS: Risk = Risk::new(
     Check::RestartDetection,
     "cannot detect a recent failover: a client that starts during one relies on the primary's own record; allow SENTINEL MASTER",
     "allow SENTINEL MASTER",
-);
+    "the user can read the sentinels' settings for the primary",
+).fenced();
 
 /// The known sentinels of one URL.
 #[derive(Default)]

@@ -4,7 +4,7 @@ use super::session::{Report, Session};
 use crate::backend::checks::{Verdict, ok, risk_if, step};
 use crate::backend::redis::connection::Connector;
 use crate::error::backend::BackendError;
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{Check, NO_COST, Risk};
 use crate::net::url::Location;
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
@@ -13,8 +13,12 @@ use std::sync::Arc;
 const NOT_UNANIMOUS: Risk = Risk::new(
     Check::Sentinels,
     "clients may miss a failover, or use different primaries",
-    "repair that sentinel, or remove it from the URL and run SENTINEL RESET on the others",
-);
+    "repair that sentinel",
+    NO_COST,
+).or(&[(
+"stop it, remove it from the URL, and run `SENTINEL RESET NAME` on each of the others, 30 s apart",
+"fewer sentinels may fail, and one that is reset cannot run a failover for about 10 s; never reset while the primary is down",
+)]);
 
 type Answer = (Location, Result<Report, BackendError>);
 

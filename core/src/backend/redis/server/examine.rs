@@ -7,7 +7,7 @@ use crate::backend::redis::restart_guard::SAME_SERVER;
 use crate::backend::redis::{connection::PROBE, reply::text, script::Call};
 use crate::error::backend::BackendError;
 use crate::net::dns::HostResolver;
-use crate::net::risks::{Check, Risk};
+use crate::net::risks::{COST_OF_MOVING, Check, Risk};
 use crate::net::url::Location;
 use crate::runtime::sync::Locked;
 use futures_util::future::{FutureExt, OptionFuture, join_all};
@@ -15,13 +15,19 @@ use redis::Value;
 use std::net::{IpAddr, Ipv4Addr};
 use tokio::time::Instant;
 
-const IN_PROCESS: Risk = Risk::new(Check::Persistence, "the locks exclude no other process", "use a server");
-const COUNTS_ONCE: Risk =
-    Risk::new(Check::Independence, "the quorum has fewer servers than URLs", "give each URL a server of its own");
+const IN_PROCESS: Risk =
+    Risk::new(Check::Persistence, "the locks exclude no other process", "use a server", "each call takes a round trip");
+const COUNTS_ONCE: Risk = Risk::new(
+    Check::Independence,
+    "the quorum has fewer servers than URLs",
+    "give each URL a server of its own",
+    COST_OF_MOVING,
+);
 const LACKS_COMMANDS: Risk = Risk::new(
     Check::Permissions,
     "waiting for a lock, or releasing one that has waiters, fails or is delayed",
     "allow these commands, on the keys and channels under the key prefix",
+    "the user can run them on its other keys and channels too",
 );
 
 impl Inner {
