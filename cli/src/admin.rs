@@ -26,8 +26,8 @@ struct Lookup<'a> {
 }
 
 impl<'a> Lookup<'a> {
-    fn new(settings: &Settings, name: &'a str) -> quorlock::Result<Lookup<'a>> {
-        let (client, other) = (settings.client()?, settings.with_other_key_style().client().ok());
+    fn new(client: Client, settings: &Settings, name: &'a str) -> quorlock::Result<Lookup<'a>> {
+        let other = settings.with_other_key_style().observer().ok();
         Ok(Lookup { name, client, other, exact_keys: settings.exact_keys() })
     }
 
@@ -60,7 +60,7 @@ impl<'a> Lookup<'a> {
 }
 
 pub(crate) fn status(settings: &Settings, name: &str, json: bool, checks: &Checks) -> Outcome {
-    let lookup = Lookup::new(settings, name)?;
+    let lookup = Lookup::new(settings.observer()?, settings, name)?;
     let (status, under_other_key) = lookup.find()?;
     let record = match block_on(lookup.client.job_record(name)) {
         // The lock is still worth showing. An ACL may allow only its own keys.
@@ -82,12 +82,12 @@ pub(crate) fn status(settings: &Settings, name: &str, json: bool, checks: &Check
 }
 
 pub(crate) fn metrics(settings: &Settings, name: &str) -> Outcome {
-    print(block_on(settings.client()?.job_metrics([name]))?.trim_end())?;
+    print(block_on(settings.observer()?.job_metrics([name]))?.trim_end())?;
     Ok(0)
 }
 
 pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
-    let (client, started) = (settings.client()?, Instant::now());
+    let (client, started) = (settings.observer()?, Instant::now());
     let mut listing = block_on(bridge::list(&client, prefix))?;
     let (mut count, mut exit_status, mut stdout) = (0, 0, io::BufWriter::new(io::stdout()));
     while let Some(batch) = block_on(listing.next_batch())? {
@@ -117,14 +117,14 @@ pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
     warn(format_args!(
         "{count} in use. Cost in commands: {scans} to scan all keys, {reads} to read the locks; {ms} ms"
     ));
-    if !settings.exact_keys() && settings.with_other_key_style().client().is_ok() {
+    if !settings.exact_keys() && settings.with_other_key_style().observer().is_ok() {
         warn("locks that the drop-ins hold under bare keys are only listed with --exact-keys");
     }
     Ok(exit_status)
 }
 
 pub(crate) fn watch(settings: &Settings, name: &str, json: bool) -> Outcome {
-    let lookup = Lookup::new(settings, name)?;
+    let lookup = Lookup::new(settings.observer()?, settings, name)?;
     let (mut shown, mut in_outage) = (None, false);
     loop {
         match lookup.find() {
@@ -157,7 +157,7 @@ pub(crate) fn watch(settings: &Settings, name: &str, json: bool) -> Outcome {
 }
 
 pub(crate) fn break_lock(settings: &Settings, name: &str, yes: bool) -> Outcome {
-    let lookup = Lookup::new(settings, name)?;
+    let lookup = Lookup::new(settings.client()?, settings, name)?;
     if !yes && !io::stdin().is_terminal() {
         return Err(Failure::new(
             exit::USAGE,

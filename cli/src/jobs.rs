@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Prints all jobs that have a record, and applies the checks to each.
 pub(crate) fn list(settings: &Settings, arguments: &StatusArguments) -> Outcome {
-    let (client, checks) = (settings.client()?, &arguments.checks);
+    let (client, checks) = (settings.observer()?, &arguments.checks);
     let (mut jobs, mut exit_status) = (Vec::new(), 0);
     for (name, record) in block_on(bridge::list_jobs(&client, arguments.prefix.as_deref().unwrap_or_default()))? {
         match record {

@@ -19,7 +19,7 @@ pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
     let settings = settings.for_test_lock(prefix);
     // The strict guard also covers a single URL, and rejects a server whose restarts it cannot detect.
     let client =
-        if arguments.unguarded { settings.with_strict_guard(GUARD_MARGIN).client() } else { settings.client() }?;
+        if arguments.unguarded { settings.with_strict_guard(GUARD_MARGIN).client() } else { settings.pinger() }?;
     let (started, mut announced) = (Instant::now(), false);
     let (servers, obstacle) = loop {
         let (servers, obstacle) = check(&client, prefix, arguments.unguarded)?;

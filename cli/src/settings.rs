@@ -133,7 +133,14 @@ impl Settings {
         self.client_with(SERVER_TIMEOUT, None)
     }
 
-    /// A client that never writes a quorum's member list.
+    pub(crate) fn observer(&self) -> quorlock::Result<Client> {
+        quorlock::bridge::observer(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
+    }
+
+    pub(crate) fn pinger(&self) -> quorlock::Result<Client> {
+        quorlock::bridge::pinger(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
+    }
+
     pub(crate) fn examiner(&self) -> quorlock::Result<Client> {
         quorlock::bridge::examiner(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
     }

@@ -6,7 +6,7 @@ use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::lease::holding::loss_callback::RunOn;
 use crate::lease::holding::machine::Event;
-use crate::options::{ClientOptions, LockOptions};
+use crate::options::{ClientOptions, LockOptions, Role};
 use crate::primitives::admin::{doctor, probe};
 use crate::primitives::job_lock;
 use crate::primitives::scheduled::{self, JobRecord, JobRun, Scheduled, ScheduledJob};
@@ -244,9 +244,19 @@ pub async fn ping(client: &Client, timeout: Duration) -> Result<Vec<(ServerStatu
     Ok(servers.into_iter().zip(warnings).collect())
 }
 
-/// Creates a client for [`diagnose`]. It reads a quorum's member list but never writes it, so it must take no lock but a test lock.
+/// Creates a client for [`diagnose`]. It stores neither the schema nor a quorum's member list, so it must take no lock but a test lock.
 pub fn examiner(urls: Vec<String>, options: ClientOptions) -> Result<Client> {
-    ClientHandle::examiner(urls, options).map(|handle| Client { handle })
+    ClientHandle::with_role(urls, options, Role::Examiner).map(|handle| Client { handle })
+}
+
+/// Like [`examiner`], but the client installs the schema, and stores a quorum's member list unless a URL looks wrong.
+pub fn pinger(urls: Vec<String>, options: ClientOptions) -> Result<Client> {
+    ClientHandle::with_role(urls, options, Role::Pinger).map(|handle| Client { handle })
+}
+
+/// Creates a client that must only inspect locks and jobs. A database without the schema looks empty to it.
+pub fn observer(urls: Vec<String>, options: ClientOptions) -> Result<Client> {
+    ClientHandle::with_role(urls, options, Role::Observer).map(|handle| Client { handle })
 }
 
 /// Examines the servers that `client` has just pinged and probed with this `prefix`. `ttl` and `timeout` are the TTL and the

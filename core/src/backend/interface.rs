@@ -164,6 +164,14 @@ pub(crate) trait Connection: Send + Sync {
     fn vote(&self, _sent: Moment) -> Vote {
         Vote::Full
     }
+    /// Whether a server that lacks a write of this `age` has lost or missed it. Otherwise a URL may belong to another deployment.
+    fn should_have_write(&self, _age: Duration) -> bool {
+        true
+    }
+    /// Whether the client has found no schema, and its [role](crate::options::Role) does not install one.
+    fn lacks_schema(&self) -> bool {
+        false
+    }
     /// The time by most clocks of a guarded quorum, in µs since the epoch. No server issues a fence far ahead of it.
     fn quorum_time_us(&self) -> Option<u64> {
         None

@@ -6,7 +6,7 @@
 
 use crate::error::backend::BackendError;
 use crate::error::{self, Error};
-use crate::options::ClientSettings;
+use crate::options::{ClientSettings, Role};
 use crate::runtime::{PerProcess, ProcessLocal, events, sync::Locked, sys};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,6 +47,8 @@ pub struct Holder {
 pub(crate) struct Registration {
     key: String,
     pub text: String,
+    /// A client that takes no real lock does not register, so its reads never wait behind a write.
+    pub is_needed: bool,
     stopped: AtomicBool,
 }
 
@@ -61,7 +63,12 @@ impl Registration {
         let (host, pid, language, since) = (host_name(), std::process::id(), settings.language, since_us / 1000);
         let text = format!("host={host}\npid={pid}\nlanguage={language}\nversion={VERSION}\nsince={since}\n");
         let client = uuid.simple().to_string();
-        Registration { key: key(settings, &client), text, stopped: AtomicBool::new(false) }
+        Registration {
+            key: key(settings, &client),
+            text,
+            is_needed: settings.role == Role::Full,
+            stopped: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -73,7 +80,7 @@ impl Registration {
     where
         F: Future<Output = Result<T, BackendError>>,
     {
-        while !self.stopped.load(Ordering::Acquire) {
+        while self.is_needed && !self.stopped.load(Ordering::Acquire) {
             let interval = match write().await {
                 Ok(_) => RENEW_INTERVAL,
                 Err(error) => {

@@ -6,7 +6,7 @@ use super::handle::Lease;
 use super::handle::nesting::Within;
 use crate::backend::{capability::Capability, connect};
 use crate::error::{Error, ErrorKind, Result};
-use crate::options::{ClientOptions, ClientSettings, HolderId};
+use crate::options::{ClientOptions, ClientSettings, HolderId, Role};
 use crate::quorum::context::{ClientContext, closed_error};
 use crate::runtime::{self, PerProcess, interrupt::InterruptMark};
 use futures_util::FutureExt;
@@ -34,10 +34,9 @@ impl ClientHandle {
         ClientConfig::new(&urls, options).map(ClientHandle::with_config)
     }
 
-    /// See [`ClientSettings::is_examiner`].
-    pub(crate) fn examiner(urls: Vec<String>, options: ClientOptions) -> Result<ClientHandle> {
+    pub(crate) fn with_role(urls: Vec<String>, options: ClientOptions, role: Role) -> Result<ClientHandle> {
         let mut config = ClientConfig::new(&urls, options)?;
-        Arc::get_mut(&mut config.settings).expect("the settings are not shared yet").is_examiner = true;
+        Arc::get_mut(&mut config.settings).expect("the settings are not shared yet").role = role;
         Ok(ClientHandle::with_config(config))
     }
 

@@ -6,6 +6,7 @@
 mod caller;
 mod credentials;
 mod pem;
+mod role;
 mod settings;
 mod text_file;
 
@@ -20,6 +21,7 @@ pub(crate) use caller::{Caller, HolderId, HolderIds};
 pub use credentials::{Credentials, CredentialsProvider, CredentialsRequest};
 pub(crate) use credentials::{ProviderResult, has_stray_whitespace};
 pub(crate) use pem::Pem;
+pub(crate) use role::Role;
 pub use settings::DEFAULT_MAX_TTL;
 pub(crate) use settings::{ClientSettings, LockSettings, check_duration};
 pub use text_file::{read_pipes_once, read_text};

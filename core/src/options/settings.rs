@@ -2,7 +2,7 @@
 
 use super::caller::Caller;
 use super::credentials::{CredentialsProvider, Secret, has_stray_whitespace, parse_secret};
-use super::{ClientOptions, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, MAX_NAME_BYTES, Pem, Wait, pem};
+use super::{ClientOptions, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, MAX_NAME_BYTES, Pem, Role, Wait, pem};
 use crate::error::{Error, Result, summary};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,8 +42,7 @@ pub(crate) struct ClientSettings {
     /// Whether the client has a quorum with a restart guard. A lease there is valid for at most `max_ttl` after each confirmation.
     pub guards_quorum: bool,
     pub restart_guard: Option<bool>,
-    /// The client only examines its servers. Its URLs may be wrong, so it must not store them as a quorum's member list.
-    pub is_examiner: bool,
+    pub role: Role,
     pub confirm_replicas: u32,
     pub keep_fence: Duration,
     pub ca_file: Option<Pem>,
@@ -134,7 +133,7 @@ impl ClientOptions {
             enforces_max_ttl: self.max_ttl.is_some() || self.restart_guard == Some(true),
             guards_quorum: servers > 1 && self.restart_guard != Some(false),
             restart_guard: self.restart_guard,
-            is_examiner: false,
+            role: Role::Full,
             confirm_replicas,
             keep_fence,
             ca_file: pem(&self.ca_file),

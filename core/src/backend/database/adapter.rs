@@ -323,6 +323,10 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
         })
     }
 
+    fn lacks_schema(&self) -> bool {
+        self.0.connector.supervisor.current().is_some_and(|session| session.lacks_schema())
+    }
+
     fn awaits_late_reply(&self) -> bool {
         self.0.late_calls.count() > 0
     }
@@ -331,7 +335,7 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
         let executor = self.0.clone();
         executor.database.setup.registration.stop();
         Box::pin(async move {
-            if executor.connector.supervisor.current().is_some() {
+            if executor.database.setup.registration.is_needed && executor.connector.supervisor.current().is_some() {
                 let _ = executor.write_registration(Duration::ZERO).await;
             }
         })

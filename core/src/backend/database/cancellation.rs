@@ -6,6 +6,7 @@
 
 use super::{Database, DbFuture, DbResult, ignore_server_error};
 use crate::error::backend::BackendError;
+use crate::options::Role;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -53,7 +54,7 @@ pub(crate) async fn stop_all(database: &Database, sessions: &mut impl StatementC
         for statement in ignore_server_error(sessions.running().await)? {
             let is_own = statement.text.contains(database.client());
             own += usize::from(is_own);
-            if is_own || statement.is_overdue() {
+            if is_own || (statement.is_overdue() && database.role() != Role::Observer) {
                 ignore_server_error(sessions.stop(&statement).await)?;
             }
         }

@@ -113,8 +113,12 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Whether [`DatabaseSession::listen`] tests that notifications arrive.
     const TESTS_NOTIFICATIONS: bool = false;
 
-    /// Logs in at this node if it is writable, and creates or upgrades the schema.
+    /// Logs in at this node if it is writable, and creates or upgrades the schema if the client's role does that.
     fn connect(database: &Arc<Database>, node: Node) -> impl DbFuture<(Self, Driver)>;
+    /// Whether the schema was missing at the last read. Reads then find nothing, and writes fail.
+    fn lacks_schema(&self) -> bool {
+        false
+    }
     /// Delivers notifications to waiters while the returned driver runs. After a permanent error, waiters poll instead.
     fn listen(&self) -> impl DbFuture<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }

@@ -11,8 +11,9 @@ use crate::net::credentials::Login;
 use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
 use crate::net::url::{Address, DatabaseUrl, Location, TlsMode};
+use crate::options::Role;
 use crate::runtime::executor::Task;
-use crate::runtime::sys;
+use crate::runtime::{events, sys};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,15 @@ impl Database {
         };
         let (nodes, timeout) = (Nodes::new(&url), CallTimeout::new(&setup.settings));
         Arc::new(Database { nodes, timeout, url: *url, endpoint, setup, backend_state: Default::default() })
+    }
+
+    pub(crate) fn role(&self) -> Role {
+        self.setup.settings.role
+    }
+
+    /// Without this warning, a wrong database would look like one whose locks are all free.
+    pub(crate) fn warn_of_missing_schema(&self) {
+        events::warn!(server = %self.endpoint.address.location, "no client has used this database yet, so it has no locks");
     }
 
     /// The URL's entry for a node.

@@ -18,6 +18,7 @@ use crate::net::risks::Check;
 use futures_util::future::join;
 use sha1_smol::Sha1;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const DAY_US: u64 = 86_400_000_000;
@@ -35,6 +36,7 @@ pub(crate) struct MySql {
     database: Arc<Database>,
     pool: Arc<Pool>,
     queue: Queue,
+    lacks_schema: AtomicBool,
 }
 
 struct LockRow {
@@ -90,6 +92,14 @@ fn time(us: i64) -> Duration {
 }
 
 impl MySql {
+    /// Returns the table to read. It looks for a missing one again, because another client may have created it since.
+    async fn table(&self) -> DbResult<&'static str> {
+        if self.lacks_schema() && !self.pool.rows(schema::FIND_TABLE).await?.is_empty() {
+            self.lacks_schema.store(false, Ordering::Relaxed);
+        }
+        Ok(if self.lacks_schema() { schema::EMPTY_TABLE } else { "quorlock" })
+    }
+
     /// Returns whether it matched a row.
     async fn update(&self, assignments: String, condition: String) -> DbResult<bool> {
         let update = |writable: &str| format!("UPDATE quorlock SET {assignments} WHERE ({condition}) AND {writable}");
@@ -111,8 +121,9 @@ impl MySql {
 
     /// Like [`MySql::select_all`], but returns one row even if none matches. Its column 1 is then false.
     async fn join(&self, columns: &str, condition: &str) -> DbResult<Vec<wire::Row>> {
+        let table = self.table().await?;
         let query = format!(
-            "SELECT {WRITABLE}, name IS NOT NULL, {columns} FROM (SELECT 1) one LEFT JOIN quorlock ON {condition}"
+            "SELECT {WRITABLE}, name IS NOT NULL, {columns} FROM (SELECT 1) one LEFT JOIN {table} ON {condition}"
         );
         let rows = self.pool.rows(&query).await?;
         check_writable(rows.last(), 0)?;
@@ -204,16 +215,25 @@ impl DatabaseSession for MySql {
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(MySql, Driver)> {
         let is_idle = sessions::nothing_to_stop(database.client());
         let (mut connection, is_ready) = Connection::open_first(database, node, &is_idle).await?;
-        let mut deferred = Vec::new();
+        let (mut deferred, mut has_table) = (Vec::new(), true);
+        let installs = database.role().sets_up_servers();
         if is_ready && connection.allows_session_state() {
-            deferred.push(schema::upgrade(WRITABLE));
+            deferred.extend(installs.then(|| schema::upgrade(WRITABLE)));
         } else {
             cancellation::stop_all(database, &mut connection).await?;
-            schema::prepare(&mut connection).await?;
+            match installs {
+                true => schema::prepare(&mut connection).await?,
+                false => has_table = schema::find(&mut connection, database).await?,
+            }
         }
         let pool = Pool::new(database.clone(), node, connection, deferred);
         let queue = Queue::new(database.clone(), node, pool.clone());
-        Ok((MySql { database: database.clone(), pool, queue }, Box::pin(std::future::pending())))
+        let lacks_schema = AtomicBool::new(!has_table);
+        Ok((MySql { database: database.clone(), pool, queue, lacks_schema }, Box::pin(std::future::pending())))
+    }
+
+    fn lacks_schema(&self) -> bool {
+        self.lacks_schema.load(Ordering::Relaxed)
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -389,12 +409,14 @@ impl DatabaseSession for MySql {
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
         let held = format!("token <> '' AND ends > {NOW} AND LOCATE({}, name) = 1", hex(prefix));
-        self.pool.rows(&format!("SELECT name FROM quorlock WHERE {held}")).await?.iter().map(|row| row.get(0)).collect()
+        let table = self.table().await?;
+        self.pool.rows(&format!("SELECT name FROM {table} WHERE {held}")).await?.iter().map(|row| row.get(0)).collect()
     }
 
     async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
         let matches = format!("LOCATE({}, name) = 1 AND RIGHT(name, {}) = {}", hex(prefix), suffix.len(), hex(suffix));
-        let rows = self.pool.rows(&format!("SELECT name FROM quorlock WHERE {matches}")).await?;
+        let table = self.table().await?;
+        let rows = self.pool.rows(&format!("SELECT name FROM {table} WHERE {matches}")).await?;
         rows.iter().map(|row| row.get(0)).collect()
     }
 }

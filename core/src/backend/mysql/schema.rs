@@ -13,8 +13,9 @@
 //! extra privilege, and no ALTER TABLE, which would block every lock while a backup runs.
 
 use super::connection::Connection;
-use crate::backend::database::{DbResult, ignore_server_error};
+use crate::backend::database::{Database, DbResult, ignore_server_error};
 use crate::error::backend::BackendError;
+use crate::options::Role;
 
 /// The server's clock, in µs.
 pub(super) const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
@@ -27,6 +28,10 @@ const CURRENT: u64 = 2;
 /// Names are binary, because text would compare JOB and job as equal.
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS quorlock (name VARBINARY(2100) PRIMARY KEY, token VARBINARY(100) NOT NULL, fence BIGINT NOT NULL, \
     ends BIGINT NOT NULL, bell BIGINT NOT NULL, value MEDIUMBLOB NOT NULL, KEY (ends)) ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
+/// Stands in for a missing table in a query.
+pub(super) const EMPTY_TABLE: &str = "(SELECT '' name, '' token, 0 fence, 0 ends, 0 bell, '' value LIMIT 0) quorlock";
+pub(super) const FIND_TABLE: &str = "SHOW TABLES LIKE 'quorlock'";
+const COMMAND_DENIED: &str = "1142";
 const VERSION: &str = "SELECT value FROM quorlock WHERE name = ''";
 /// The expiry of the version row, so that no client sweeps it.
 const NEVER: u64 = 1 << 62;
@@ -39,20 +44,44 @@ pub(super) fn upgrade(writable: &str) -> String {
     )
 }
 
+/// Returns whether the table exists, without creating it. An examiner fails if its first lock would lack a privilege.
+pub(super) async fn find(connection: &mut Connection, database: &Database) -> DbResult<bool> {
+    if !connection.query(FIND_TABLE).await?.rows.is_empty() {
+        return Ok(true);
+    }
+    // The server hides a table from a user without privileges, which must not look as if all locks were free.
+    let mut trials = vec![VERSION.to_owned()];
+    if database.role() == Role::Examiner {
+        // Preparing a statement checks its privileges, but does not run it.
+        let prepare = |statement: &str| format!("PREPARE quorlock FROM '{}'", statement.replace('\'', "''"));
+        trials.extend([prepare(TABLE), prepare(&upgrade("TRUE"))]);
+    }
+    for trial in trials {
+        match connection.query_once(&trial).await {
+            Err(error) if error.code == COMMAND_DENIED || !connection.wire.ready => return Err(with_advice(error)),
+            _ => {}
+        }
+    }
+    database.warn_of_missing_schema();
+    Ok(false)
+}
+
+fn with_advice(error: BackendError) -> BackendError {
+    let advice = ", after a user who may create that table has run `quorlock ping` once";
+    let advice = if error.code == COMMAND_DENIED { advice } else { "" };
+    BackendError { cause: format!("{}{advice}", error.cause), ..error }
+}
+
 pub(super) async fn prepare(connection: &mut Connection) -> DbResult<()> {
     let rows = match connection.query(VERSION).await {
         Ok(outcome) => outcome.rows,
         Err(error) if !connection.wire.ready => return Err(error),
         Err(error) => {
-            if !connection.query("SHOW TABLES LIKE 'quorlock'").await?.rows.is_empty() {
+            if !connection.query(FIND_TABLE).await?.rows.is_empty() {
                 // Another client may have created it just now.
                 return connection.query(VERSION).await.map(drop).map_err(|_| error);
             }
-            connection.query(TABLE).await.map_err(|error| {
-                let advice = ", after a user who may create that table has run `quorlock ping` once";
-                let advice = if error.code == "1142" { advice } else { "" };
-                BackendError { cause: format!("{}{advice}", error.cause), ..error }
-            })?;
+            connection.query(TABLE).await.map_err(with_advice)?;
             Vec::new()
         }
     };

@@ -15,6 +15,7 @@ use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
 use crate::net::risks::Check;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 use tokio_postgres::Row;
@@ -29,7 +30,7 @@ const SETTINGS: &str = "SELECT pg_is_in_recovery() OR current_setting('transacti
 /// A promoted standby has the system identifier of its primary, so the start time identifies a server.
 const SERVER_ID: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
-const READ_WITH_TIME: &str = "SELECT quorlock.read($1), (date_part('epoch', clock_timestamp()) * 1e6)::int8";
+const NOW_US: &str = "(date_part('epoch', clock_timestamp()) * 1e6)::int8";
 /// No function of the schema lists values, so this needs the permission to read the table.
 const SCAN_VALUES: &str =
     "SELECT key FROM quorlock.kept WHERE position($1 IN key) = 1 AND substr(key, length(key) - length($2) + 1) = $2";
@@ -42,6 +43,7 @@ pub(crate) struct PostgreSql {
     connection: Connection,
     backend_pid: i32,
     schema_version: u64,
+    lacks_schema: AtomicBool,
 }
 
 /// An argument of an SQL function.
@@ -89,6 +91,14 @@ impl PostgreSql {
         column(self.call(function, args).await?.first(), 0)
     }
 
+    /// Looks for a missing schema again, because another client may have installed it since.
+    async fn has_schema(&self) -> DbResult<bool> {
+        if self.lacks_schema() && schema::version(&self.connection).await?.is_some() {
+            self.lacks_schema.store(false, Ordering::Relaxed);
+        }
+        Ok(!self.lacks_schema())
+    }
+
     fn claim_window(&self) -> Argument<'_> {
         time(self.database.setup.settings.claim_window)
     }
@@ -115,8 +125,16 @@ impl DatabaseSession for PostgreSql {
             connection.override_isolation();
         }
         let backend_pid = column(settings.first(), 2)?;
-        let schema_version = schema::prepare(&connection, version?, database).await?;
-        Ok((PostgreSql { database: database.clone(), node, connection, backend_pid, schema_version }, driver))
+        let installed = schema::prepare(&connection, version?, database).await?;
+        let (schema_version, lacks_schema) = (installed.unwrap_or_default(), installed.is_none().into());
+        Ok((
+            PostgreSql { database: database.clone(), node, connection, backend_pid, schema_version, lacks_schema },
+            driver,
+        ))
+    }
+
+    fn lacks_schema(&self) -> bool {
+        self.lacks_schema.load(Ordering::Relaxed)
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -206,6 +224,9 @@ impl DatabaseSession for PostgreSql {
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
         let mut snapshot = Snapshot::default();
+        if !self.has_schema().await? {
+            return Ok(snapshot);
+        }
         for row in self.call("look", &[bytes(key)]).await?.iter().map(Some) {
             match (column(row, 0)?, unsigned(row, 1)?) {
                 (None, fence) => snapshot.last_fence = Some(fence),
@@ -225,20 +246,31 @@ impl DatabaseSession for PostgreSql {
     }
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
+        if !self.has_schema().await? {
+            return Ok(None);
+        }
         self.value("read", &[bytes(key)]).await
     }
 
     async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
-        let rows = self.connection.query(READ_WITH_TIME, &[(&key.as_bytes(), Type::BYTEA)]).await?;
+        let value = if self.has_schema().await? { "quorlock.read($1)" } else { "NULL::bytea" };
+        let rows =
+            self.connection.query(&format!("SELECT {value}, {NOW_US}"), &[(&key.as_bytes(), Type::BYTEA)]).await?;
         Ok((column(rows.first(), 0)?, unsigned(rows.first(), 1)?))
     }
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
+        if !self.has_schema().await? {
+            return Ok(Vec::new());
+        }
         let rows = self.call("keys", &[bytes(prefix)]).await?;
         Ok(rows.iter().flat_map(|row| row.try_get(0)).flat_map(String::from_utf8).collect())
     }
 
     async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
+        if !self.has_schema().await? {
+            return Ok(Vec::new());
+        }
         let (prefix, suffix) = (prefix.as_bytes(), suffix.as_bytes());
         let rows = self.connection.query(SCAN_VALUES, &[(&prefix, Type::BYTEA), (&suffix, Type::BYTEA)]).await;
         let rows = rows.map_err(|error| schema::with_select_advice(error, &self.database))?;

@@ -3,6 +3,7 @@
 use super::connection::{Connection, unsigned};
 use crate::backend::database::{Database, DbResult};
 use crate::error::backend::BackendError;
+use crate::options::Role;
 use crate::runtime::events;
 
 /// The version that `schema.sql` installs. This client works with every version.
@@ -26,13 +27,26 @@ pub(super) async fn version(connection: &Connection) -> DbResult<Option<Installe
     Ok(Some(Installed { version: unsigned(Some(row), 0)?, may_upgrade: unsigned(Some(row), 1)? == 1 }))
 }
 
-/// Returns the version that is installed afterwards.
-pub(super) async fn prepare(connection: &Connection, found: Option<Installed>, database: &Database) -> DbResult<u64> {
-    if let Some(installed) = found.filter(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
-        return Ok(installed.version);
+/// Returns the version that is installed afterwards, if any. The schema belongs to its creator, so a client that only looks installs none.
+pub(super) async fn prepare(
+    connection: &Connection,
+    found: Option<Installed>,
+    database: &Database,
+) -> DbResult<Option<u64>> {
+    let installs = database.role().sets_up_servers();
+    if let Some(installed) =
+        found.filter(|installed| installed.version >= CURRENT || !installed.may_upgrade || !installs)
+    {
+        return Ok(Some(installed.version));
     }
-    let Err(error) = connection.execute_during_login(database, include_str!("schema.sql")).await else {
-        return Ok(CURRENT);
+    if database.role() == Role::Observer {
+        database.warn_of_missing_schema();
+        return Ok(None);
+    }
+    // An installation that is rolled back shows whether this user's first lock would work.
+    let script = include_str!("schema.sql").replace("\nCOMMIT;", if installs { "\nCOMMIT;" } else { "\nROLLBACK;" });
+    let Err(error) = connection.execute_during_login(database, &script).await else {
+        return Ok(installs.then_some(CURRENT));
     };
     if error.code.is_empty() {
         return Err(error);
@@ -41,7 +55,7 @@ pub(super) async fn prepare(connection: &Connection, found: Option<Installed>, d
     // Either another client has installed the schema meanwhile, or the upgrade failed and the older version stays in use.
     if let Some(installed) = version(connection).await? {
         events::debug!(cause = %error.cause, "the schema quorlock was not changed");
-        return Ok(installed.version);
+        return Ok(Some(installed.version));
     }
     if !error.permanent {
         return Err(error);

@@ -109,17 +109,20 @@ impl Info {
     }
 
     /// The time since the server was promoted, or since its start if that is shorter. Redis does not report it, so the first client that
-    /// connects afterwards records it in a key.
+    /// connects afterwards `records` it in a key.
     pub(crate) async fn since_promotion(
         &self,
         connection: &MultiplexedConnection,
         prefix: &str,
+        records: bool,
     ) -> Result<Duration, BackendError> {
         let (key, now) = (format!("{prefix}boot:{}", self.replication_id), server_time(connection).await?.as_secs());
         let (mut set, mut renew, mut get) = (redis::cmd("SET"), redis::cmd("PEXPIRE"), redis::cmd("GET"));
         set.arg(&key).arg(now).arg("NX").arg("EX").arg(PROMOTION_KEY_TTL.as_secs());
-        send_command(connection.clone(), &set).await?;
-        send_command(connection.clone(), renew.arg(&key).arg(PROMOTION_KEY_TTL.as_millis())).await?;
+        if records {
+            send_command(connection.clone(), &set).await?;
+            send_command(connection.clone(), renew.arg(&key).arg(PROMOTION_KEY_TTL.as_millis())).await?;
+        }
         let recorded = into_string(send_command(connection.clone(), get.arg(&key)).await?);
         let since = Duration::from_secs(now.saturating_sub(recorded.parse().unwrap_or(now)).saturating_sub(1));
         Ok(since.min(self.uptime))

@@ -16,6 +16,7 @@ use crate::backend::database::{CALL_TIMEOUT, Database, DbFuture, DbResult, Node,
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
+use crate::options::Role;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -184,7 +185,7 @@ impl Session {
         }
     }
 
-    async fn prepare(&self) -> DbResult<()> {
+    pub(super) async fn prepare(&self) -> DbResult<()> {
         let layout = &self.layout;
         let (now, mut election) = loop {
             // A server that requires a login reports that in its first reply, and closes the connection.
@@ -196,6 +197,10 @@ impl Session {
             if nodes.await?.iter().all(Option::is_some) {
                 let (now, (), election) = first_write?;
                 break (now, election.ok_or_else(nodes_deleted)?.1);
+            }
+            // Reads work without these nodes, and find only the locks of other libraries.
+            if self.database.role() == Role::Observer {
+                return Ok(());
             }
             for path in layout.permanent_nodes() {
                 self.create_path(path).await?;

@@ -9,6 +9,7 @@ use crate::backend::checks::{Finding, Verdict};
 use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Node, Snapshot};
 use crate::backend::reply::AcquireReply;
 use crate::net::risks::Check;
+use crate::options::Role;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
 use futures_util::future::{join_all, try_join_all};
@@ -29,10 +30,14 @@ impl DatabaseSession for Arc<Session> {
             tokio::select! {
                 _ = connection => {}
                 () = this.delete_overdue() => {}
-                () = this.sweep_regularly() => {}
+                () = this.sweep_regularly(), if this.database.role() == Role::Full => {}
             }
         };
         Ok((session, Box::pin(driver)))
+    }
+
+    fn lacks_schema(&self) -> bool {
+        self.election.locked().zxid == 0
     }
 
     /// Only this client deletes its queue nodes while its session lasts. The session also protects its leases from a jump of the clock.
@@ -82,6 +87,9 @@ impl DatabaseSession for Arc<Session> {
     }
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
+        if self.lacks_schema() {
+            Box::pin(self.prepare()).await?;
+        }
         self.snapshot(key, self.list(key).await?).await
     }
 

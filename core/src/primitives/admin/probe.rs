@@ -26,7 +26,7 @@ pub(crate) async fn probe(
     runtime::run_to_completion(Box::pin(async move {
         let (client, locks) = (&*client, &locks);
         let probes = selected.into_iter().enumerate().map(|(server, is_selected)| async move {
-            let backend = client.backends.get(server).filter(|_| is_selected)?;
+            let backend = client.backends.get(server).filter(|it| is_selected && !it.connection().lacks_schema())?;
             let error = probe_server(client, &**backend, locks).await.err()?;
             let kind = if error.permanent { ErrorKind::Refused } else { ErrorKind::Unavailable };
             Some(Error::new(kind, client.settings.explain(error.cause)))

@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
-use crate::options::ClientSettings;
+use crate::options::{ClientSettings, Role};
 use crate::primitives::admin::inspect::{holder_id, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::Verdict;
@@ -141,6 +141,12 @@ impl Storage {
             |reply: &RecordReply| reply.value.as_deref().and_then(encoding::version) < encoding::version(latest);
         let servers = client.backends.iter().zip(&ballot.results);
         let behind = servers.filter(|(_, result)| matches!(result, Some(Ok(reply)) if is_behind(reply)));
+        // An operator's URL may lead to another deployment, which would then skip the job's tick. A version starts with a clock reading.
+        let source = ballot.replies().find(|reply| reply.value.as_deref() == Some(latest));
+        let age_us =
+            source.zip(encoding::version(latest)).map(|(reply, (fence, _))| reply.time_us.saturating_sub(fence));
+        let (age, trusts_urls) = (Duration::from_micros(age_us.unwrap_or(0)), client.settings.role == Role::Full);
+        let behind = behind.filter(|(backend, _)| trusts_urls || backend.connection().should_have_write(age));
         let requests: Vec<_> = behind.map(|(backend, _)| self.send(&**backend, NO_CLIENT, latest)).collect();
         join_all(requests).await;
     }

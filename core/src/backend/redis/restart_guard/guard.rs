@@ -12,7 +12,7 @@ use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
 use crate::net::{tcp, url::Address};
-use crate::options::ClientSettings;
+use crate::options::{ClientSettings, Role};
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::events;
 use crate::runtime::sync::Locked;
@@ -238,7 +238,8 @@ impl RestartGuard {
         connection: &MultiplexedConnection,
         route: &Route,
     ) -> Result<Duration, BackendError> {
-        match info.since_promotion(connection, &self.prefix).await {
+        let records = self.members.role != Role::Observer;
+        match info.since_promotion(connection, &self.prefix, records).await {
             // In a cluster, another node may own the key that records the promotion.
             Err(BackendError { redirect: Some(to), .. }) => {
                 let location = route.address.location.announced_node(&to.host, to.port);
@@ -246,7 +247,7 @@ impl RestartGuard {
                     route.for_address(Address { location, ..route.address.clone() }).dial_dedicated().await?;
                 // The driver ends when the connection is dropped.
                 route.process.spawn(driver);
-                info.since_promotion(&owner, &self.prefix).await
+                info.since_promotion(&owner, &self.prefix, records).await
             }
             result => result,
         }
@@ -313,10 +314,17 @@ impl RestartGuard {
 
     /// Keeps this server's roster up to date, and never returns. Calls `reconnect` when the address may lead to another server by now.
     pub(crate) async fn maintain_roster(&self, connection: &MultiplexedConnection, server: &str, reconnect: impl Fn()) {
+        if self.members.role == Role::Pinger {
+            // The last server to answer may show that a URL is wrong.
+            let _ = timeout(BOOKKEEPING_TIME, self.members.all_contacted()).await;
+        }
         // Read the roster often enough to notice a replacement well before other clients trust the new server.
         let interval = self.members.young_period / 4;
         let (mut changes, mut due) = (self.members.changes.subscribe(), Instant::now() + interval);
-        while self.members.uses_rosters() && self.members.writes_rosters && self.members.was_identified(self.index) {
+        while self.members.uses_rosters()
+            && self.members.role.sets_up_servers()
+            && self.members.was_identified(self.index)
+        {
             changes.mark_unchanged();
             if self.members.take_superseded(self.index) {
                 reconnect();
@@ -392,6 +400,11 @@ impl RestartGuard {
     /// See [`Members::time_us`].
     pub(crate) fn quorum_time_us(&self) -> Option<u64> {
         self.members.time_us()
+    }
+
+    /// See [`Members::should_have_write`].
+    pub(crate) fn should_have_write(&self, age: Duration) -> bool {
+        self.members.should_have_write(self.index, age)
     }
 
     /// See [`Members::vote`].

@@ -12,9 +12,10 @@ use super::quorum_clock::QuorumClock;
 use super::roster::{Entry, Replacement, Roster};
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
-use crate::options::ClientSettings;
+use crate::options::{ClientSettings, Role};
 use crate::runtime::clock::{Clock, Moment, SystemClock};
-use crate::runtime::sync::Locked;
+use crate::runtime::{events, sync::Locked};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -65,12 +66,15 @@ pub(crate) struct Members {
     pub(super) guarded: bool,
     /// Whether `restart_guard` is explicitly on.
     pub(super) strict: bool,
-    /// Whether this client stores rosters, as well as reading them.
-    pub(super) writes_rosters: bool,
+    pub(super) role: Role,
+    /// Whether an operator's command has met a [foreign server](Members::has_foreign_server). It then stores nothing more.
+    has_wrong_url: AtomicBool,
     /// How long a server is young.
     pub(super) young_period: Duration,
     /// Signalled when a server is identified or found to be superseded.
     pub(super) changes: watch::Sender<()>,
+    /// Signalled when an attempt to connect has ended.
+    attempts: watch::Sender<()>,
     all: Mutex<Vec<Member>>,
     /// `None` if too many servers do not let the client read their clocks.
     clock: Mutex<Option<QuorumClock>>,
@@ -82,9 +86,11 @@ impl Members {
             count,
             guarded: settings.restart_guard.unwrap_or(count > 1),
             strict: settings.restart_guard == Some(true),
-            writes_rosters: !settings.is_examiner,
+            role: settings.role,
+            has_wrong_url: AtomicBool::new(false),
             young_period: settings.max_ttl.mul_f64(1.0 + settings.drift) + MARGIN,
             changes: watch::Sender::new(()),
+            attempts: watch::Sender::new(()),
             all: Mutex::new((0..count).map(|_| Member::default()).collect()),
             clock: Mutex::new(Some(QuorumClock::default())),
         }
@@ -129,6 +135,7 @@ impl Members {
         let mut all = self.all.locked();
         let member = &mut all[index];
         (member.connected, member.contacted, member.reached) = (identity.is_some(), true, true);
+        self.attempts.send_replace(());
         let Some(identity) = identity else {
             self.update_clock(&all);
             return false;
@@ -141,6 +148,12 @@ impl Members {
         }
         self.detect_replacements(&mut all);
         self.update_clock(&all);
+        if self.role != Role::Full && self.has_foreign_server(&all) && !self.has_wrong_url.swap(true, Ordering::Relaxed)
+        {
+            events::warn!(
+                "these URLs differ from the quorum's member list, which stays unchanged: use those of your programs"
+            );
+        }
         drop(all);
         self.changes.send_replace(());
         previous.is_some()
@@ -149,6 +162,7 @@ impl Members {
     pub(super) fn on_disconnected(&self, index: usize) {
         let member = &mut self.all.locked()[index];
         (member.connected, member.contacted) = (false, true);
+        self.attempts.send_replace(());
     }
 
     pub(super) fn set_stopped(&self, index: usize, stopped: bool) {
@@ -243,15 +257,50 @@ impl Members {
 
     /// Whether this server's roster lacks a connected server and has no room for it. `None` if the roster was not read.
     pub(super) fn roster_differs(&self, index: usize) -> Option<bool> {
-        let all = self.all.locked();
-        let entries = roster_entries(&all, index)?;
-        let unlisted = all.iter().filter_map(Member::run).filter(|run| entries.iter().all(|it| it.run != *run)).count();
-        Some(unlisted > 0 && entries.len() + unlisted > self.count)
+        Some(!self.surplus(&self.all.locked(), index)?.is_empty())
+    }
+
+    /// The connected servers that this server's roster lacks, if it has no room for them.
+    fn surplus<'a>(&self, all: &'a [Member], source: usize) -> Option<Vec<&'a Identity>> {
+        let entries = roster_entries(all, source)?;
+        let unlisted: Vec<_> = unlisted_servers(all, &entries).collect();
+        Some(if entries.len() + unlisted.len() > self.count { unlisted } else { Vec::new() })
+    }
+
+    /// Whether a roster has no room for a server that was a primary already when it was written. No restart explains that.
+    fn has_foreign_server(&self, all: &[Member]) -> bool {
+        let now = SystemClock.now();
+        let reveals_one = |source: usize| {
+            let written = all[source].identity.as_ref()?.roster.as_ref()?.written.at(now);
+            Some(self.surplus(all, source)?.iter().any(|server| server.primary_age.at(now) > written))
+        };
+        (0..all.len()).any(|source| reveals_one(source) == Some(true))
+    }
+
+    /// Whether this server has started since a write of this `age`, or a roster lists all connected servers. Without INFO neither is
+    /// known, and the URL is trusted.
+    pub(super) fn should_have_write(&self, index: usize, age: Duration) -> bool {
+        let (all, now) = (self.all.locked(), SystemClock.now());
+        let has_restarted = all[index].identity.as_ref().is_none_or(|it| it.primary_age.at(now) <= age);
+        let mut rosters = (0..all.len()).filter_map(|source| roster_entries(&all, source));
+        let are_all_listed = rosters.any(|entries| unlisted_servers(&all, &entries).next().is_none());
+        !self.has_wrong_url.load(Ordering::Relaxed) && (has_restarted || are_all_listed)
+    }
+
+    /// Waits until the first attempt to connect to each server has ended.
+    pub(super) async fn all_contacted(&self) {
+        let mut attempts = self.attempts.subscribe();
+        while !self.all.locked().iter().all(|member| member.contacted) {
+            let _ = attempts.changed().await;
+        }
     }
 
     /// Returns the roster to write to this server, or `None` if it is up to date.
     pub(super) fn next_roster(&self, index: usize) -> Option<Roster> {
         let (all, now) = (self.all.locked(), SystemClock.now());
+        if self.has_wrong_url.load(Ordering::Relaxed) {
+            return None;
+        }
         let connected: Vec<_> = all.iter().filter_map(|member| Some((member.run()?, member.replaced))).collect();
         let mut entries = roster_entries(&all, index).filter(|_| connected.len() > 1)?;
         for &(run, replaced) in &connected {
@@ -315,6 +364,12 @@ impl Member {
     fn run(&self) -> Option<&str> {
         self.identity.as_ref().filter(|_| self.connected).map(|identity| identity.run.as_str())
     }
+}
+
+/// The connected servers that are not among `entries`.
+fn unlisted_servers<'a>(all: &'a [Member], entries: &[Entry]) -> impl Iterator<Item = &'a Identity> {
+    let connected = all.iter().filter(|member| member.connected).flat_map(|member| &member.identity);
+    connected.filter(|server| entries.iter().all(|entry| entry.run != server.run))
 }
 
 /// The entries of this server's roster, without the runs that this client has seen replaced.

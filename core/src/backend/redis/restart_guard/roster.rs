@@ -52,7 +52,7 @@ pub(super) struct Entry {
 pub(super) struct Roster {
     owner: String,
     pub entries: Vec<Entry>,
-    written: Age,
+    pub written: Age,
     /// The owner's clock: the time since its epoch.
     clock: Age,
     /// How long it took to read the clock, which may be ahead of `clock` by as much.

@@ -152,7 +152,7 @@ impl Connection for Server {
         Box::pin(async move {
             inner.registration.stop();
             let delete = Call::command("DEL", &[inner.registration.key()]);
-            if inner.started.load(Ordering::Relaxed) {
+            if inner.registration.is_needed && inner.started.load(Ordering::Relaxed) {
                 tokio::select! {
                     biased;
                     _ = inner.deliver(&delete, session, inner.timeouts.request()) => {}
@@ -177,6 +177,10 @@ impl Connection for Server {
 
     fn vote(&self, sent: Moment) -> Vote {
         self.0.guard.vote(sent)
+    }
+
+    fn should_have_write(&self, age: Duration) -> bool {
+        self.0.guard.should_have_write(age)
     }
 
     fn quorum_time_us(&self) -> Option<u64> {
