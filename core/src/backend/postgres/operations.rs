@@ -14,6 +14,7 @@ use crate::backend::database::{
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
 use crate::net::risks::Check;
+use crate::options::Role;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -30,6 +31,9 @@ const SETTINGS: &str = "SELECT pg_is_in_recovery() OR current_setting('transacti
 /// A promoted standby has the system identifier of its primary, so the start time identifies a server.
 const SERVER_ID: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
+/// Where a primary's read-only default comes from. A standby returns no row.
+const READ_ONLY_SOURCE: &str = "SELECT source FROM pg_catalog.pg_settings \
+    WHERE name = 'default_transaction_read_only' AND setting = 'on' AND NOT pg_is_in_recovery()";
 const NOW_US: &str = "(date_part('epoch', clock_timestamp()) * 1e6)::int8";
 /// No function of the schema lists values, so this needs the permission to read the table.
 const SCAN_VALUES: &str =
@@ -65,17 +69,27 @@ fn time<'a>(time: Duration) -> Argument<'a> {
     number(time.as_micros() as u64)
 }
 
-/// Fails if the first column says that the server is read-only.
-fn check_writable(rows: &[Row]) -> DbResult<()> {
-    if column(rows.first(), 0)? {
-        return Err(BackendError::not_sent("the server is read-only: connect to the primary"));
+/// Fails if the first column says that the session is read-only. An observer may use a read-only login on a primary.
+async fn check_writable(rows: &[Row], connection: &Connection, database: &Database) -> DbResult<()> {
+    if !column::<bool>(rows.first(), 0)? {
+        return Ok(());
     }
-    Ok(())
+    let source = connection.query(READ_ONLY_SOURCE, &[]).await.and_then(|rows| column::<String>(rows.first(), 0));
+    let subject = match source.as_deref() {
+        Ok("user" | "database user" | "client") if database.role() == Role::Observer => return Ok(()),
+        Ok("user" | "database user") => "role",
+        Ok("client") => "connection",
+        Ok("database") => "database",
+        _ => return Err(BackendError::not_sent("the server is read-only: connect to the primary")),
+    };
+    Err(BackendError::not_sent(format!(
+        "this {subject} is read-only (default_transaction_read_only): use one that may write"
+    )))
 }
 
-async fn server_id(connection: &Connection) -> DbResult<Option<String>> {
+async fn server_id(connection: &Connection, database: &Database) -> DbResult<Option<String>> {
     let rows = connection.query(SERVER_ID, &[]).await?;
-    check_writable(&rows)?;
+    check_writable(&rows, connection, database).await?;
     column(rows.first(), 1)
 }
 
@@ -119,7 +133,7 @@ impl DatabaseSession for PostgreSql {
         if unsigned(settings.first(), 3)? < OLDEST_VERSION {
             return Err(BackendError::refused("the server is too old for quorlock: upgrade to PostgreSQL 11 or later"));
         }
-        check_writable(&settings)?;
+        check_writable(&settings, &connection, database).await?;
         stopped?;
         if column(settings.first(), 1)? {
             connection.override_isolation();
@@ -138,13 +152,13 @@ impl DatabaseSession for PostgreSql {
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
-        server_id(&self.connection).await
+        server_id(&self.connection, &self.database).await
     }
 
     async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
         let identify = async {
             let (connection, driver) = Connection::open(&self.database, node).await?;
-            let id = server_id(&connection).await;
+            let id = server_id(&connection, &self.database).await;
             // The driver ends the session properly, or the server would log a broken connection.
             drop(connection);
             driver.await;
