@@ -3,10 +3,10 @@
 use crate::admin::print;
 use crate::arguments::DoctorArguments;
 use crate::exit::{self, Failure, Outcome};
-use crate::settings::Settings;
+use crate::settings::{SERVER_TIMEOUT, Settings};
 use crate::show::{GREEN, RED, YELLOW, paint};
-use crate::{escape, ping};
-use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose};
+use crate::{escape, obstacle};
+use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose_and_probe};
 use serde_json::{Value, json};
 
 /// How many servers, or different details, one entry names. The JSON has all.
@@ -26,12 +26,12 @@ enum Status {
 pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcome {
     let prefix = arguments.prefix.as_deref();
     let client = settings.for_test_lock(prefix).examiner()?;
-    let (servers, obstacle) = ping::check(&client, prefix, false)?;
-    let has_one_url = servers.len() == 1;
-    let probed = servers.into_iter().map(|(server, grant_error, _)| (server, grant_error)).collect();
-    let findings = block_on(diagnose(&client, probed, prefix, arguments.ttl, arguments.server_timeout))?;
-    // The ping sees neither the restart guard of a single server, nor the test locks on a cluster's other primaries.
-    let refusal = findings.iter().find(|it| has_one_url && it.check == Check::TestLock && it.risk.is_some());
+    let pinged = block_on(client.ping(SERVER_TIMEOUT))?;
+    let (findings, grant_errors) =
+        block_on(diagnose_and_probe(&client, &pinged, prefix, arguments.ttl, arguments.server_timeout))?;
+    let obstacle = obstacle::to_grant(&client, &pinged, &grant_errors);
+    // That test lock reaches neither a cluster's other primaries, nor a database without the schema.
+    let refusal = findings.iter().find(|it| pinged.len() == 1 && it.check == Check::TestLock && it.risk.is_some());
     let obstacle = obstacle.or(refusal.map(|it| format!("{} grants no locks: {}", it.server, it.detail)));
     let is_accepted = |finding: &Finding| arguments.accept.iter().any(|name| name == finding.check.name());
     let status = |finding: &Finding| match finding.risk {

@@ -11,6 +11,7 @@ mod exit;
 mod inherited;
 mod jobs;
 mod log;
+mod obstacle;
 mod ping;
 mod record;
 mod run;

@@ -2,12 +2,12 @@
 
 use crate::admin::print;
 use crate::arguments::PingArguments;
-use crate::escape;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::settings::{SERVER_TIMEOUT, Settings};
 use crate::show::{self, ProbedServer};
-use quorlock::bridge::{self, block_on, can_grant, probe};
-use quorlock::{Client, ErrorKind, ServerStatus, Wait};
+use crate::{escape, obstacle};
+use quorlock::bridge::{self, block_on, probe};
+use quorlock::{Client, Wait};
 use std::time::{Duration, Instant};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -46,7 +46,7 @@ pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
 }
 
 /// Pings the servers, and returns why the check fails, if it does.
-pub(crate) fn check(
+fn check(
     client: &Client,
     prefix: Option<&str>,
     unguarded: bool,
@@ -58,53 +58,15 @@ pub(crate) fn check(
         // A server that answered later may have shown that an earlier one was replaced.
         (pinged, warnings) = ping()?;
     }
+    let obstacle = match unguarded {
+        true => obstacle::to_restart(&pinged, &grant_errors),
+        false => obstacle::to_grant(client, &pinged, &grant_errors),
+    };
     let servers: Vec<_> = pinged
         .into_iter()
         .zip(grant_errors)
         .zip(warnings)
         .map(|((server, error), warnings)| (server, error, warnings))
         .collect();
-    let obstacle =
-        if unguarded { servers.iter().find_map(obstacle_to_restart) } else { obstacle_to_grant(client, &servers) };
     Ok((servers, obstacle))
-}
-
-fn obstacle_to_grant(client: &Client, servers: &[ProbedServer]) -> Option<String> {
-    let outcome = |(server, error, _): &ProbedServer| match error {
-        Some(error) => ServerStatus { answer: Err(error.to_string()), ..server.clone() },
-        None => server.clone(),
-    };
-    if can_grant(client, &servers.iter().map(outcome).collect::<Vec<_>>()) {
-        return None;
-    }
-    let reason: &str = match servers.iter().find_map(|(server, error, _)| Some((&server.address, error.as_ref()?))) {
-        Some((address, error)) if error.kind() == ErrorKind::Refused => {
-            &format!("{address}: {error}. If this user may lock only some names, pass --prefix")
-        }
-        Some((address, error)) => &format!("{address}: {error}"),
-        None => &servers.iter().filter_map(|(server, _, _)| why_unusable(server)).collect::<Vec<_>>().join("; "),
-    };
-    let reason = if reason.is_empty() { "too many servers have restarted recently" } else { reason };
-    Some(format!("no lock can be granted: {reason}"))
-}
-
-fn why_unusable(server: &ServerStatus) -> Option<String> {
-    let cause = match &server.answer {
-        Err(cause) => cause.as_str(),
-        Ok(_) if server.role == Some("replica") => "it is a replica",
-        Ok(_) => server.guarded.map(|_| "restarted recently")?,
-    };
-    Some(format!("{}: {cause}", server.address))
-}
-
-fn obstacle_to_restart((server, grant_error, _): &ProbedServer) -> Option<String> {
-    let state: &str = match (server, grant_error) {
-        (ServerStatus { answer: Err(cause), .. }, _) => &format!("is unusable: {cause}"),
-        (ServerStatus { role: Some("replica"), .. }, _) => "is a replica",
-        // The user that restarts servers needs no permission to lock.
-        (_, Some(error)) if error.kind() != ErrorKind::Refused => &format!("cannot grant locks: {error}"),
-        (ServerStatus { guarded: Some(_), .. }, _) => "is still guarded",
-        _ => return None,
-    };
-    Some(format!("no server may be restarted yet: {} {state}", server.address))
 }

@@ -1,7 +1,7 @@
 //! Support for language bindings: runs a future on quorlock's runtime with a callback, or blocks on it while checking for signals.
 
 use crate::client::{Client, ServerStatus};
-use crate::error::{Error, LostReason, Result};
+use crate::error::{Error, LostReason, Result, backend::BackendError};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::lease::holding::loss_callback::RunOn;
@@ -232,8 +232,11 @@ pub async fn forget_job(job: &ScheduledJob) -> Result<Forgotten> {
 
 /// Takes a test lock on each server that has answered a ping, and returns each one's error. The lock's name starts with `prefix`.
 pub async fn probe(client: &Client, pinged: &[ServerStatus], prefix: Option<&str>) -> Result<Vec<Option<Error>>> {
-    let is_usable = |server: &ServerStatus| server.answer.is_ok() && server.role != Some("replica");
-    probe::probe(&client.handle, prefix, pinged.iter().map(is_usable).collect()).await
+    probe::probe(&client.handle, prefix, pinged.iter().map(is_usable).collect()).await.map(probe::to_errors)
+}
+
+fn is_usable(server: &ServerStatus) -> bool {
+    server.answer.is_ok() && server.role != Some("replica")
 }
 
 /// Like [`Client::ping`], with what the client has noticed about each server that can give a lock two holders.
@@ -268,20 +271,37 @@ pub async fn diagnose(
     ttl: Option<Duration>,
     timeout: Option<Duration>,
 ) -> Result<Vec<Finding>> {
-    let probed = probed.into_iter().map(|(server, error)| {
-        let is_replica = (server.role == Some("replica")).then(|| "it is a replica: connect to the primary".to_owned());
-        doctor::Probed {
-            round_trip: server.answer,
-            grant_error: error.map(|it| it.message().to_owned()).or(is_replica),
-        }
-    });
-    doctor::diagnose(&client.handle, probed.collect(), prefix, ttl, timeout).await
+    let failures = probed.iter().map(|(_, error)| Some(BackendError::not_sent(error.as_ref()?.message()))).collect();
+    let pinged = probed.iter().map(|(server, _)| to_pinged(server)).collect();
+    Ok(doctor::diagnose(&client.handle, pinged, async { Ok(failures) }, prefix, ttl, timeout).await?.0)
+}
+
+/// Combines [`diagnose`] and [`probe()`], and returns the results of both. Unlike them, it can explain why a test lock has failed.
+pub async fn diagnose_and_probe(
+    client: &Client,
+    pinged: &[ServerStatus],
+    prefix: Option<&str>,
+    ttl: Option<Duration>,
+    timeout: Option<Duration>,
+) -> Result<(Vec<Finding>, Vec<Option<Error>>)> {
+    let test_locks = probe::probe(&client.handle, prefix, pinged.iter().map(is_usable).collect());
+    let pinged = pinged.iter().map(to_pinged).collect();
+    let (findings, failures) = doctor::diagnose(&client.handle, pinged, test_locks, prefix, ttl, timeout).await?;
+    Ok((findings, probe::to_errors(failures)))
+}
+
+fn to_pinged(server: &ServerStatus) -> doctor::Pinged {
+    doctor::Pinged { round_trip: server.answer.clone(), is_replica: server.role == Some("replica") }
 }
 
 /// Returns whether the servers that `client` has just pinged can grant a new lease: a majority is usable, and the restart guard counts it.
 pub fn can_grant(client: &Client, pinged: &[ServerStatus]) -> bool {
     let Some(state) = client.handle.existing_state() else { return false };
-    let usable = state.backends.iter().zip(pinged).filter(|(_, it)| it.answer.is_ok() && it.role != Some("replica"));
+    // A single server has no vote to lose. Its guard refuses the acquire instead.
+    if let ([_], [only]) = (&state.backends[..], pinged) {
+        return is_usable(only) && only.guarded.is_none();
+    }
+    let usable = state.backends.iter().zip(pinged).filter(|(_, it)| is_usable(it));
     let others = if usable.clone().count() == state.backends.len() { Others::Agree } else { Others::Absent };
     votes::elected(
         state.backends.len(),

@@ -27,6 +27,15 @@ pub(crate) const POLLS: Risk = Risk::new(
     "connect directly, or through a pooler in session mode; on Redis, also allow SUBSCRIBE",
     "each client keeps one or two server connections to itself",
 );
+/// A backend adds how to turn the wait off, at the [`COST_OF_NOT_WAITING`].
+pub(crate) const REPLICA_MISSING: Risk = Risk::new(
+    Check::TestLock,
+    "no lock is granted or renewed, and all other writes that need a replica stop too",
+    "start the missing replica or standby, or repair its replication",
+    NO_COST,
+);
+pub(crate) const COST_OF_NOT_WAITING: &str =
+    "until you undo that, a failover can lose locks and your application's writes";
 const CLOCKS_DIFFER: Risk = Risk::new(
     Check::Clock,
     "a clock that is stepped expires locks early, and fencing tokens can fall after a failover",
@@ -91,6 +100,8 @@ pub(crate) struct Examination {
     /// For a member of a quorum, the addresses of its host. Empty if they are unknown.
     pub host: Vec<IpAddr>,
     pub is_cluster_node: bool,
+    /// Set if commits wait for replicas. It has a risk if too few of them are connected.
+    pub commit_wait: Option<(Option<Risk>, String)>,
 }
 
 /// A server's settings and counters as lines of `name:value`, or why they could not be read.

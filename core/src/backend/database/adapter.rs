@@ -316,10 +316,12 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
             let unknown =
                 |error: BackendError| S::CHECKS.iter().map(|check| (*check, Err(error.cause.clone()))).collect();
             let mut verdicts: Vec<_> = settings.unwrap_or_else(unknown);
+            let commit_wait =
+                verdicts.extract_if(.., |(check, _)| *check == Check::TestLock).find_map(|(_, it)| it.ok());
             verdicts.push((Check::Clock, clock));
             verdicts.extend(fifo.map(|verdict| (Check::Fifo, verdict)));
             findings.extend(Finding::all(address, verdicts));
-            Examination { findings, ..Examination::default() }
+            Examination { findings, commit_wait, ..Examination::default() }
         })
     }
 

@@ -139,7 +139,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn is_responsive(&self) -> impl Future<Output = bool> + Send {
         async { false }
     }
-    /// Reads and judges the settings of this connection's server.
+    /// Reads and judges the settings of this connection's server. A verdict on the test lock is its
+    /// [`commit_wait`](crate::backend::checks::Examination::commit_wait).
     fn examine(&self) -> impl DbFuture<Vec<(Check, Verdict)>> {
         async { Ok(Vec::new()) }
     }

@@ -14,7 +14,7 @@ const QUERIES: [&str; 4] = [
      'rpl_semi_sync_master_wait_for_slave_count', 'rpl_semi_sync_source_wait_for_replica_count', 'rpl_semi_sync_master_wait_no_slave', \
      'rpl_semi_sync_source_wait_no_replica', 'version')",
     "SHOW GLOBAL STATUS WHERE Variable_name IN ('Threads_connected', 'Slaves_connected', 'Rpl_semi_sync_master_status', \
-     'Rpl_semi_sync_source_status')",
+     'Rpl_semi_sync_source_status', 'Rpl_semi_sync_master_clients', 'Rpl_semi_sync_source_clients')",
     "SELECT 'user_sessions', COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = SUBSTRING_INDEX(USER(), '@', 1)",
     "SELECT 'database', COALESCE(DATABASE(), '')",
 ];
@@ -54,12 +54,14 @@ const POLLS: Risk = Risk::new(
 /// The advice on semisynchronous replication, in the names that a server accepts.
 struct Semisync {
     wait_without_replica: &'static str,
+    replica_missing: Risk,
     failover_loses: Risk,
 }
 
 /// MariaDB, and MySQL's original plugins.
 const MASTER_NAMES: Semisync = Semisync {
     wait_without_replica: "rpl_semi_sync_master_wait_no_slave",
+    replica_missing: checks::REPLICA_MISSING.or(&[("run `SET GLOBAL rpl_semi_sync_master_enabled = 0`", checks::COST_OF_NOT_WAITING)]),
     failover_loses: FAILOVER_LOSES.or(&[(
         "on each replica, run `SET GLOBAL rpl_semi_sync_slave_enabled = 1`, and restart replication. Then on the primary, run \
          `SET GLOBAL rpl_semi_sync_master_timeout = 3600000`, `SET GLOBAL rpl_semi_sync_master_wait_no_slave = 1` and \
@@ -71,6 +73,7 @@ const MASTER_NAMES: Semisync = Semisync {
 /// The plugins of MySQL 8.0.26 and later.
 const SOURCE_NAMES: Semisync = Semisync {
     wait_without_replica: "rpl_semi_sync_source_wait_no_replica",
+    replica_missing: checks::REPLICA_MISSING.or(&[("run `SET GLOBAL rpl_semi_sync_source_enabled = 0`", checks::COST_OF_NOT_WAITING)]),
     failover_loses: FAILOVER_LOSES.or(&[(
         "on each replica, run `INSTALL PLUGIN rpl_semi_sync_replica SONAME 'semisync_replica.so'` and \
          `SET PERSIST rpl_semi_sync_replica_enabled = 1`, and restart replication. Then on the primary, run \
@@ -92,7 +95,7 @@ fn semisync(facts: &Facts) -> Semisync {
     if is_renamed { SOURCE_NAMES } else { MASTER_NAMES }
 }
 
-pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<[(Check, Verdict); 4]> {
+pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<Vec<(Check, Verdict)>> {
     let mut text = String::new();
     for query in QUERIES {
         for row in ignore_server_error(pool.rows(query).await)? {
@@ -110,9 +113,12 @@ pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<[(Check,
             text += &format!("Slaves_connected:{}\n", replicas.len());
         }
     }
+    // Commits that wait for a replica can hold the binary log's mutex, which the next statements need.
+    let commit_wait = commit_wait(&Facts(Ok(text.clone())));
+    let is_stalled = matches!(commit_wait, Some(Ok((Some(_), _))));
     // MySQL 8.4 has only the second form. Both need the privilege REPLICATION CLIENT.
     for query in ["SHOW MASTER STATUS", "SHOW BINARY LOG STATUS"] {
-        if text.contains("log_bin:ON") && !text.contains("Binlog_Do_DB:") {
+        if !is_stalled && text.contains("log_bin:ON") && !text.contains("Binlog_Do_DB:") {
             for row in ignore_server_error(pool.rows(query).await)? {
                 text +=
                     &format!("Binlog_Do_DB:{}\nBinlog_Ignore_DB:{}\n", row.get::<String>(2)?, row.get::<String>(3)?);
@@ -126,12 +132,24 @@ pub(super) async fn examine(pool: &Arc<Pool>, client: &str) -> DbResult<[(Check,
         Ok(_) if is_galera(&facts) => risk_if(true, POLLS, "Galera does not replicate GET_LOCK"),
         Ok(_) => ok("waiters queue with GET_LOCK"),
     };
-    Ok([
+    let verdicts = [
         (Check::Persistence, persistence(&facts)),
         (Check::Replication, replication(&facts)),
         (Check::Fifo, fifo),
         (Check::Connections, connections(&facts)),
-    ])
+    ];
+    Ok(verdicts.into_iter().chain(commit_wait.map(|verdict| (Check::TestLock, verdict))).collect())
+}
+
+/// Judges whether enough replicas are connected. `None` if commits wait for none, or that is unknown.
+fn commit_wait(facts: &Facts) -> Option<Verdict> {
+    for name in ["log_bin", "Rpl_semi_sync_master_status", "rpl_semi_sync_master_wait_no_slave"] {
+        facts.text(name).ok().filter(|value| value == "ON")?;
+    }
+    let required: u32 = facts.get("rpl_semi_sync_master_wait_for_slave_count").unwrap_or(1);
+    let connected: u32 = facts.get("Rpl_semi_sync_master_clients").ok()?;
+    let detail = format!("commits wait for semisynchronous replicas: {required} needed, {connected} connected");
+    Some(risk_if(connected < required, semisync(facts).replica_missing, detail))
 }
 
 fn is_galera(facts: &Facts) -> bool {
@@ -159,6 +177,9 @@ fn replication(facts: &Facts) -> Verdict {
     }
     if facts.text("group_replication_group_name").is_ok_and(|name| !name.is_empty()) {
         return Err("Group Replication is not examined".to_owned());
+    }
+    if let Some(Ok((Some(_), detail))) = commit_wait(facts) {
+        return Err(detail);
     }
     let replicas: u32 =
         facts.get("Slaves_connected").map_err(|_| "cannot list the replicas: grant REPLICATION SLAVE")?;

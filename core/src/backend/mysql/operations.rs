@@ -263,7 +263,7 @@ impl DatabaseSession for MySql {
     }
 
     async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
-        checks::examine(&self.pool, self.database.client()).await.map(Vec::from)
+        checks::examine(&self.pool, self.database.client()).await
     }
 
     async fn close(&self) {

@@ -62,6 +62,10 @@ const SUBSCRIBER_CONFIRMS: Risk = Risk::new(
     "every synchronous commit hangs while those standbys are down or misspelled, your application's too",
 )
 .fenced();
+const STANDBY_MISSING: Risk = checks::REPLICA_MISSING.or(&[(
+    "run `ALTER SYSTEM SET synchronous_standby_names = ''` and `SELECT pg_reload_conf()`",
+    checks::COST_OF_NOT_WAITING,
+)]);
 
 pub(super) fn judge(facts: &Facts) -> Vec<(Check, Verdict)> {
     let mut verdicts = vec![(Check::Connections, connections(facts))];
@@ -71,6 +75,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<(Check, Verdict)> {
         verdicts.extend([(Check::Persistence, unknown.clone()), (Check::Replication, unknown)]);
     } else {
         verdicts.extend([(Check::Persistence, persistence(facts)), (Check::Replication, replication(facts))]);
+        verdicts.extend(commit_wait(facts).map(|verdict| (Check::TestLock, verdict)));
     }
     verdicts
 }
@@ -92,13 +97,7 @@ fn replication(facts: &Facts) -> Verdict {
     if facts.text("synchronous_commit")? == "local" {
         return risk_if(true, COMMITS_LOCALLY, "synchronous_commit is local");
     }
-    if names.split('"').skip(1).step_by(2).any(|quoted| quoted.contains([',', '(', ')'])) || names.contains("\"\"") {
-        return Err("cannot parse the quoted names in synchronous_standby_names".to_owned());
-    }
-    // `[ANY | FIRST] N (names)`, or only names.
-    let (head, list) = names.trim_end_matches(')').split_once('(').unwrap_or(("", &names));
-    let required: u32 = head.split_whitespace().last().and_then(|count| count.parse().ok()).unwrap_or(1);
-    let listed: Vec<_> = list.split(',').map(|name| name.trim().trim_matches('"').trim().to_lowercase()).collect();
+    let (required, listed) = parse_standby_names(&names)?;
     let is_listed = |name: &&String| listed.iter().any(|it| it == "*" || it == *name);
     let subscribers = application_names(facts, "subscribers")?.iter().filter(is_listed).count() as u32;
     if subscribers > 0 && required < subscribers + standbys.max(1) {
@@ -121,6 +120,27 @@ fn replication(facts: &Facts) -> Verdict {
         ));
     }
     ok("replication is synchronous")
+}
+
+/// Judges whether enough standbys are connected. `None` if commits wait for none, or that is unknown.
+fn commit_wait(facts: &Facts) -> Option<Verdict> {
+    let names = facts.text("synchronous_standby_names").ok().filter(|names| !names.is_empty())?;
+    facts.text("synchronous_commit").ok().filter(|level| level != "local")?;
+    let ((required, listed), receivers) =
+        (parse_standby_names(&names).ok()?, application_names(facts, "receivers").ok()?);
+    let connected = receivers.iter().filter(|name| listed.iter().any(|it| it == "*" || it == *name)).count() as u32;
+    let detail = format!("commits wait for synchronous standbys: {required} needed, {connected} connected");
+    Some(risk_if(connected < required, STANDBY_MISSING, detail))
+}
+
+/// Parses `[ANY | FIRST] N (names)`, or only names, into N and the names in lower case.
+fn parse_standby_names(names: &str) -> Result<(u32, Vec<String>), String> {
+    if names.split('"').skip(1).step_by(2).any(|quoted| quoted.contains([',', '(', ')'])) || names.contains("\"\"") {
+        return Err("cannot parse the quoted names in synchronous_standby_names".to_owned());
+    }
+    let (head, list) = names.trim_end_matches(')').split_once('(').unwrap_or(("", names));
+    let required = head.split_whitespace().last().and_then(|count| count.parse().ok()).unwrap_or(1);
+    Ok((required, list.split(',').map(|name| name.trim().trim_matches('"').trim().to_lowercase()).collect()))
 }
 
 /// Each name follows a `=`, because it may be empty.

@@ -1,13 +1,14 @@
 //! Collects the findings of `quorlock doctor`: those of a ping and its test lock, of each backend's examination, and the risks that the
 //! client has noticed by itself.
 
+use super::outage::{self, TestLock};
 use super::probe;
 use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, Verdict, ok, risk_if, step, unusable};
 use crate::backend::interface::Backend;
-use crate::error::Result;
+use crate::error::{Result, backend::BackendError};
 use crate::lease::{client_handle::ClientHandle, client_state::ClientState};
 use crate::net::adaptive_timeout::{REQUEST_ROUND_TRIPS, SINGLE_SERVER_TIMEOUT};
-use crate::net::risks::{Check, NO_COST, Risk};
+use crate::net::risks::{Check, Risk};
 use crate::runtime;
 use futures_util::future::join_all;
 use std::net::IpAddr;
@@ -16,12 +17,6 @@ use std::time::Duration;
 /// The shortest of this many round trips counts, because a busy machine delays single ones.
 const PINGS: usize = 3;
 
-const CANNOT_GRANT: Risk = Risk::new(
-    Check::TestLock,
-    "the server grants no locks",
-    "remove that cause; if this user may lock only some names, pass --prefix",
-    NO_COST,
-);
 const SHARED_HOST: Risk = Risk::new(
     Check::Independence,
     "one machine's failure restarts several servers of the quorum, which can lose a held lock",
@@ -37,56 +32,71 @@ const TOO_SLOW: Risk = Risk::new(
 );
 
 /// What `ping` has found out about one server.
-pub(crate) struct Probed {
+#[derive(Clone)]
+pub(crate) struct Pinged {
     pub round_trip: Result<Duration, String>,
-    pub grant_error: Option<String>,
+    pub is_replica: bool,
 }
 
 /// Examines all servers concurrently. `ttl` and `timeout` are those of the programs that use them.
+///
+/// `test_locks` returns each server's failure. It runs last, because a write that hangs blocks the reads that would explain it.
 pub(crate) async fn diagnose(
     handle: &ClientHandle,
-    probed: Vec<Probed>,
+    pinged: Vec<Pinged>,
+    test_locks: impl Future<Output = Result<Vec<Option<BackendError>>>>,
     prefix: Option<&str>,
     ttl: Option<Duration>,
     timeout: Option<Duration>,
-) -> Result<Vec<Finding>> {
+) -> Result<(Vec<Finding>, Vec<Option<BackendError>>)> {
     let client = handle.state()?.clone();
     let test_lock = probe::test_lock(&client, prefix, 0)?;
     ttl.map_or(Ok(()), |ttl| client.settings.check_max_ttl("ttl", ttl))?;
     let prefix = prefix.map(str::to_owned);
     let ttl = client.settings.reliable_ttl(ttl.unwrap_or(client.settings.ttl()), Duration::ZERO);
     let timeout = timeout.unwrap_or(SINGLE_SERVER_TIMEOUT);
-    runtime::run(Box::pin(async move {
-        let examinations = client.backends.iter().zip(probed).map(|(backend, probed)| {
+    let (examiner, servers) = (client.clone(), pinged.clone());
+    let all = runtime::run(Box::pin(async move {
+        let examinations = examiner.backends.iter().zip(servers).map(|(backend, server)| {
             let examination = backend.connection().examine(&test_lock);
-            examine(&client, &**backend, examination, probed, prefix.as_deref(), (ttl, timeout))
+            examine(&examiner, &**backend, examination, server.round_trip, prefix.as_deref(), (ttl, timeout))
         });
-        let all = join_all(examinations.collect::<Vec<_>>()).await;
-        let mut findings = Vec::new();
-        for (index, backend) in client.backends.iter().enumerate() {
-            let mut own = all[index].findings.clone();
-            if all.len() > 1 {
-                let address = |other: usize| client.backends[other].address();
-                own.push(Finding::new(Check::Independence, backend.address(), independence(&all, index, address)));
-            }
-            let mut noticed = Vec::new();
-            for (risk, servers) in backend.connection().traffic().risks.all() {
-                let finding = |(server, cause)| Finding::new(risk.check, server, risk_if(true, risk, cause));
-                noticed.extend(servers.into_iter().map(finding));
-            }
-            findings.extend(merge(own, noticed));
-        }
-        findings.sort_by_key(|finding| finding.check);
-        Ok(findings)
+        Ok(join_all(examinations.collect::<Vec<_>>()).await)
     }))
-    .await
+    .await?;
+    let (failures, mut findings) = (test_locks.await?, Vec::new());
+    for (index, (backend, Pinged { round_trip, is_replica })) in client.backends.iter().zip(pinged).enumerate() {
+        let mut own = all[index].findings.clone();
+        if backend.connection().primaries().is_empty() || round_trip.is_err() {
+            let lock = match &failures[index] {
+                Some(error) => TestLock::Failed(error),
+                None if is_replica => TestLock::Replica,
+                None if backend.connection().lacks_schema() => TestLock::NoSchema,
+                None => TestLock::Granted,
+            };
+            let verdict = round_trip.and(outage::judge(lock, all[index].commit_wait.clone(), &client.settings));
+            own.push(Finding::new(Check::TestLock, backend.address(), verdict));
+        }
+        if all.len() > 1 {
+            let address = |other: usize| client.backends[other].address();
+            own.push(Finding::new(Check::Independence, backend.address(), independence(&all, index, address)));
+        }
+        let mut noticed = Vec::new();
+        for (risk, servers) in backend.connection().traffic().risks.all() {
+            let finding = |(server, cause)| Finding::new(risk.check, server, risk_if(true, risk, cause));
+            noticed.extend(servers.into_iter().map(finding));
+        }
+        findings.extend(merge(own, noticed));
+    }
+    findings.sort_by_key(|finding| finding.check);
+    Ok((findings, failures))
 }
 
 async fn examine(
     client: &ClientState,
     backend: &dyn Backend,
     examination: impl Future<Output = Examination>,
-    Probed { mut round_trip, grant_error }: Probed,
+    mut round_trip: Result<Duration, String>,
     prefix: Option<&str>,
     (ttl, timeout): (Duration, Duration),
 ) -> Examination {
@@ -98,9 +108,7 @@ async fn examine(
     if !primaries.iter().any(|primary| is_down(findings, primary)) {
         add_reachable(findings, Finding::new(Check::Reachable, address, reachable));
     }
-    if primaries.is_empty() || round_trip.is_err() {
-        findings.push(Finding::new(Check::TestLock, address, round_trip.clone().and_then(|_| test_lock(grant_error))));
-    } else {
+    if round_trip.is_ok() {
         let probes = primaries.iter().map(|primary| test_primary(client, backend, prefix, primary));
         findings.extend(join_all(probes.collect::<Vec<_>>()).await);
     }
@@ -114,15 +122,11 @@ async fn examine(
     examination
 }
 
-fn test_lock(error: Option<String>) -> Verdict {
-    error.map_or_else(|| ok("acquired, renewed and released"), |cause| risk_if(true, CANNOT_GRANT, cause))
-}
-
 async fn test_primary(client: &ClientState, backend: &dyn Backend, prefix: Option<&str>, primary: &str) -> Finding {
     let verdict = match step(async { probe::probe_primary(client, backend, prefix, primary).await.transpose() }).await {
-        Ok(Some(())) => test_lock(None),
+        Ok(Some(())) => outage::judge(TestLock::Granted, None, &client.settings),
         Ok(None) => Err("no name with this prefix belongs to this primary".to_owned()),
-        Err(error) => test_lock(Some(client.settings.explain(error.cause))),
+        Err(error) => outage::judge(TestLock::Failed(&error), None, &client.settings),
     };
     Finding::new(Check::TestLock, primary, verdict)
 }
@@ -204,7 +208,7 @@ mod tests {
         let member = |host: &str, identified: Verdict| Examination {
             findings: Finding::all("a", [(Check::RestartDetection, identified)]),
             host: host.split_whitespace().map(|ip| ip.parse().unwrap()).collect(),
-            is_cluster_node: false,
+            ..Examination::default()
         };
         for (own, identified, other, expected) in [
             ("10.0.0.1", ok(""), "10.0.0.2", "ok"),

@@ -4,5 +4,6 @@ pub(crate) mod break_lock;
 pub(crate) mod doctor;
 pub(crate) mod inspect;
 pub(crate) mod listing;
+mod outage;
 pub(crate) mod probe;
 pub(crate) mod status;

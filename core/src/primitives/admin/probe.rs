@@ -20,7 +20,7 @@ pub(crate) async fn probe(
     handle: &ClientHandle,
     prefix: Option<&str>,
     selected: Vec<bool>,
-) -> Result<Vec<Option<Error>>> {
+) -> Result<Vec<Option<BackendError>>> {
     let client = handle.state()?.clone();
     let locks = (0..ATTEMPTS).map(|attempt| test_lock(&client, prefix, attempt)).collect::<Result<Vec<_>>>()?;
     runtime::run_to_completion(Box::pin(async move {
@@ -28,12 +28,17 @@ pub(crate) async fn probe(
         let probes = selected.into_iter().enumerate().map(|(server, is_selected)| async move {
             let backend = client.backends.get(server).filter(|it| is_selected && !it.connection().lacks_schema())?;
             let error = probe_server(client, &**backend, locks).await.err()?;
-            let kind = if error.permanent { ErrorKind::Refused } else { ErrorKind::Unavailable };
-            Some(Error::new(kind, client.settings.explain(error.cause)))
+            Some(BackendError { cause: client.settings.explain(error.cause), ..error })
         });
         Ok(join_all(probes).await)
     }))
     .await
+}
+
+/// Converts the results of [`probe`] for its public callers.
+pub(crate) fn to_errors(failures: Vec<Option<BackendError>>) -> Vec<Option<Error>> {
+    let kind = |error: &BackendError| if error.permanent { ErrorKind::Refused } else { ErrorKind::Unavailable };
+    failures.into_iter().map(|failure| failure.map(|error| Error::new(kind(&error), error.cause))).collect()
 }
 
 /// Probes one primary of a cluster. Returns `None` if no name with this `prefix` belongs to it.

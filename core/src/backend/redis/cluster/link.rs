@@ -189,7 +189,7 @@ impl Connection for Cluster {
 }
 
 impl Inner {
-    /// Pings all nodes. Returns the slowest reply, or the error of a node that does not answer.
+    /// Pings all nodes. Returns the slowest reply with the longest restart guard, or the error of a node that does not answer.
     async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {
         let deadline = Instant::now() + timeout;
         let nodes = self.nodes();
@@ -218,7 +218,8 @@ impl Inner {
             }
         });
         let pongs = join_all(pings).await.into_iter().collect::<Result<Vec<_>, _>>()?;
-        let slowest = pongs.into_iter().max_by_key(|pong| pong.round_trip);
+        let guarded = pongs.iter().filter_map(|pong| pong.guarded).max();
+        let slowest = pongs.into_iter().max_by_key(|pong| pong.round_trip).map(|pong| Pong { guarded, ..pong });
         slowest.ok_or_else(|| BackendError::not_sent("the cluster reports no nodes"))
     }
 }

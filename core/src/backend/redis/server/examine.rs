@@ -78,7 +78,7 @@ impl Inner {
         if info.0.is_err_and(|cause| cause == SAME_SERVER) {
             verdicts.push((Check::Independence, risk_if(true, COUNTS_ONCE, "another URL leads to the same server")));
         }
-        Examination { findings: Finding::all(self.address(), verdicts), host, is_cluster_node }
+        Examination { findings: Finding::all(self.address(), verdicts), host, is_cluster_node, commit_wait: None }
     }
 
     /// Returns INFO, and the settings that only CONFIG has. That is often denied, so it is sent only if the settings matter.
