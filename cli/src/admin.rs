@@ -1,9 +1,10 @@
 //! The subcommands for operators: `status`, `watch` and `break`.
 
+use crate::arguments::StatusArguments;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::record::Checks;
 use crate::settings::Settings;
-use crate::show;
+use crate::{show, summary};
 use quorlock::bridge::{self, block_on};
 use quorlock::{Client, ErrorKind, Status};
 use std::fmt::Display;
@@ -86,7 +87,8 @@ pub(crate) fn metrics(settings: &Settings, name: &str) -> Outcome {
     Ok(0)
 }
 
-pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
+pub(crate) fn list(settings: &Settings, arguments: &StatusArguments) -> Outcome {
+    let (prefix, json, mut summarized) = (arguments.prefix.as_deref().unwrap_or_default(), arguments.json, Vec::new());
     let (client, started) = (settings.observer()?, Instant::now());
     let mut listing = block_on(bridge::list(&client, prefix))?;
     let (mut count, mut exit_status, mut stdout) = (0, 0, io::BufWriter::new(io::stdout()));
@@ -96,6 +98,8 @@ pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
                 Ok(status) if show::is_held(&status) || status.waiters > 0 => {
                     if json {
                         write!(stdout, "{}{}", if count == 0 { '[' } else { ',' }, show::lock_json(&name, &status))?;
+                    } else if arguments.summary {
+                        summarized.push((name, status));
                     } else {
                         writeln!(stdout, "{}", show::lock(&name, &status))?;
                     }
@@ -111,6 +115,9 @@ pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
     // After an outage the array stays open, so that no parser takes a part of the list for all of it.
     if json {
         print(if count == 0 { "[]" } else { "]" })?;
+    }
+    if arguments.summary {
+        print(summary::table(summarized).join("\n"))?;
     }
     let reads: u64 = client.stats().servers.iter().map(|server| server.calls).sum();
     let (scans, ms) = (listing.commands, started.elapsed().as_millis());

@@ -41,6 +41,7 @@ const STATUS: &str = "Examples:
   quorlock status backup
   quorlock status backup --overdue         has this scheduled job missed a tick?
   quorlock status backup --max-age 26h     has it succeeded recently?
+  quorlock status --summary                one row for each lock, the busiest first
   quorlock status --jobs                   list all scheduled jobs
   quorlock status --prefix orders/ --json";
 
@@ -56,7 +57,7 @@ const DOCTOR: &str = "Examples:
   quorlock doctor --confirm-replicas 1 --ttl 5s      with the options of your programs
   quorlock doctor --accept persistence,fifo          in a deploy script
 
-Each check is ok, a risk, or unknown. It changes no setting, and takes only a test lock.
+Each check is ok, a risk, or unknown. Each fix names its cost. It changes no setting, and takes only a test lock.
 
 Exit status: 0 if no risk was found, 1 for a risk that is not accepted (with --strict, also an unknown check), 69 if no lock can be granted, 64 for invalid arguments";
 
@@ -126,6 +127,9 @@ pub(crate) struct StatusArguments {
     /// List all scheduled jobs that have a record, instead of the locks in use
     #[arg(long)]
     pub jobs: bool,
+    /// Print one row for each lock, with its waiters, age and holder, the busiest first
+    #[arg(long, conflicts_with_all = ["job", "json", "prometheus", "max_age", "overdue", "grace"])]
+    pub summary: bool,
     /// List only names that start with this prefix
     #[arg(long, conflicts_with = "name")]
     pub prefix: Option<String>,
@@ -303,6 +307,12 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<(Command, Vec<ServerFlags>
 /// Formats a usage error, with the arguments that it quotes redacted and escaped.
 fn usage_error(mut error: clap::Error, arguments: &[OsString]) -> String {
     let is_misplaced = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
+    // The libraries call this option `cron`, which is too different for clap's own suggestions.
+    let is_cron = matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(flag)) if flag == "--cron");
+    if is_cron && arguments.iter().any(|word| word == "run") {
+        error.insert(ContextKind::SuggestedArg, ContextValue::String("--schedule".to_owned()));
+        error.remove(ContextKind::Suggested);
+    }
     for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
         let Some(ContextValue::String(word)) = error.get(kind) else { continue };
         // A flag that lacks its value takes the command instead. A mistyped value such as "5 minuts" is still shown.

@@ -5,6 +5,7 @@ use crate::arguments::DoctorArguments;
 use crate::exit::{self, Failure, Outcome};
 use crate::settings::{SERVER_TIMEOUT, Settings};
 use crate::show::{GREEN, RED, YELLOW, paint};
+use crate::wrap::{terminal_width, wrap};
 use crate::{escape, obstacle};
 use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose_and_probe};
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 const MAX_LISTED: usize = 3;
 /// The indentation of an entry's further lines, which start below the name of its check.
 const INDENT: usize = 9;
+const CHECK_WIDTH: usize = 19;
 
 /// In the order of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,8 +148,15 @@ fn format_entry(status: Status, check: &str, text: &[String]) -> Vec<String> {
         Status::Unknown => (YELLOW, "unknown"),
         Status::Ok => (GREEN, "ok"),
     };
-    let mut head = format!("{} {check:18} ", paint(colour, &format!("{word:8}")));
-    text.iter().map(|line| std::mem::replace(&mut head, " ".repeat(INDENT)) + &escape::text(line)).collect()
+    let width = terminal_width().unwrap_or(usize::MAX);
+    let lines = text.iter().enumerate().map(|(index, line)| {
+        let (head, column) = match index {
+            0 => (format!("{} {check:CHECK_WIDTH$}", paint(colour, &format!("{word:8}"))), INDENT + CHECK_WIDTH),
+            _ => (" ".repeat(INDENT), INDENT),
+        };
+        head + &wrap(&escape::text(line), column, INDENT + 2, width)
+    });
+    lines.collect()
 }
 
 fn shorten(mut items: Vec<String>, max: usize) -> Vec<String> {

@@ -20,8 +20,10 @@ mod settings;
 mod show;
 #[cfg(unix)]
 mod signals;
+mod summary;
 mod ticks;
 mod time;
+mod wrap;
 
 use arguments::{Command, RunArguments};
 use exit::Outcome;
@@ -73,7 +75,7 @@ fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) 
                 Some(name) if status.prometheus => admin::metrics(&settings()?, name),
                 Some(name) => admin::status(&settings()?, name, status.json, &status.checks),
                 None if status.jobs => jobs::list(&settings()?, &status),
-                None => admin::list(&settings()?, &status.prefix.unwrap_or_default(), status.json),
+                None => admin::list(&settings()?, &status),
             },
             Command::Watch { name, json } => admin::watch(&settings()?, &name, json),
             Command::Break { name, yes } => admin::break_lock(&settings()?, &name, yes),
