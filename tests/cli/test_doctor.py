@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from bed import ROOT, Bed, connect
-from doctor import AN_HOUR_AHEAD, Report, slow_clock
+from doctor import AN_HOUR_AHEAD, Report, commands, slow_clock
 from programs import eventually
 from protocol_proxy import Link, ProtocolProxy
 
@@ -36,7 +36,8 @@ def port(url: str) -> str:
 @each_build
 def test_a_default_server_has_one_risk_which_can_be_accepted(cli: Start) -> None:
     failed = cli("doctor", "--server-timeout=1m").exits(1)
-    assert re.match(r"RISK +persistence +appendonly is no\n +Effect: .*second holder\n +Fix: set appendonly yes", failed.out)
+    assert re.match(r"RISK +persistence +appendonly is no\n +Effect: .*second holder\n +Fencing covers .*\n +Fix: set restart_guard", failed.out)
+    assert re.findall(r"^ +(\w+):", failed.out, re.MULTILINE) == ["Effect", "Fix", "Cost", "Or", "Cost"]
     assert re.findall(r"^\w+", failed.out, re.MULTILINE) == ["RISK"] + ["ok"] * (len(SINGLE_SERVER_CHECKS) - 1)
     assert failed.err.endswith("--accept persistence\n")
     cli("doctor", "--accept", "eviction").exits(1)
@@ -44,10 +45,19 @@ def test_a_default_server_has_one_risk_which_can_be_accepted(cli: Start) -> None
     assert accepted.out.startswith("accepted persistence") and not accepted.err
 
 
+def test_a_terminal_gets_the_same_words_within_its_width(start: Start) -> None:
+    piped = start("quorlock", "doctor", "--server-timeout=1m").exits(1).out.partition("\nok ")[0]
+    for width in (60, 100):
+        script = f"stty cols {width}; quorlock doctor --server-timeout=1m 2>/dev/null"
+        shown = start("sh", "-c", script, terminal=True, NO_COLOR="1").exits(1).out
+        assert width - 10 < max(map(len, shown.splitlines())) <= width < max(map(len, piped.splitlines()))
+        assert shown.partition("\nok ")[0].split() == piped.split() and commands(shown) == commands(piped)
+
+
 def test_the_hint_keeps_the_accepted_checks_and_their_names_may_have_spaces(start: Start) -> None:
     doctor = ["quorlock", "doctor", "--server-timeout=1m", "--accept"]
     failed = start(*doctor, "fifo").exits(1)
-    assert failed.err.endswith("--accept fifo,persistence\n") and "in redis.conf, or with CONFIG SET and CONFIG REWRITE" in failed.out
+    assert failed.err.endswith("--accept fifo,persistence\n")
     start(*doctor, "fifo, persistence").exits(0)
 
 
@@ -135,7 +145,8 @@ def test_eviction_is_the_risk_that_ping_warns_of(start: Start, bed: Bed) -> None
     bed.cmd(0, "CONFIG", "SET", "maxmemory", "1gb")
     (finding,) = (finding for finding in Report(start).findings if finding["check"] == "eviction")
     assert "volatile-lru" in finding["detail"]
-    assert json.loads(start("quorlock", "ping", "--json").exits().out)[0]["warnings"] == [f"{finding['effect']}: {finding['fix']}"]
+    (warning,) = json.loads(start("quorlock", "ping", "--json").exits().out)[0]["warnings"]
+    assert warning.startswith(f"{finding['effect']}: {finding['fix']}") and "reject all writes" in warning
 
 
 def test_the_documented_user_is_enough_and_its_password_is_not_shown(start: Start, bed: Bed, url: str) -> None:
@@ -173,6 +184,17 @@ def test_a_proxy_without_push_messages_breaks_fifo_order(start: Start, bed: Bed)
 class DropsMessages(ProtocolProxy):
     def on_reply(self, link: Link, message: bytes) -> None:
         link.client.sendall(re.sub(rb">3\r\n\$7\r\nmessage\r\n(.*\r\n){4}", b"", message))
+
+
+class ReportsElastiCache(ProtocolProxy):
+    def on_reply(self, link: Link, message: bytes) -> None:
+        link.client.sendall(re.sub(rb"\nos:.*\narch_bits:64", lambda found: b"\nos:Amazon ElastiCache".ljust(len(found[0])), message))
+
+
+def test_elasticache_is_not_told_to_turn_on_appendonly(start: Start, url: str) -> None:
+    server: Any = SimpleNamespace(url=url, port=int(port(url)))
+    with contextlib.closing(ReportsElastiCache(server)) as proxy:
+        assert [fix for fix, _ in Report(start, "--url", proxy.url).remedies("persistence")] == ["set restart_guard in all clients"]
 
 
 @pytest.mark.slow

@@ -34,6 +34,16 @@ def test_ping_sees_the_guard_of_a_single_url(cli):
     assert "is still guarded" in cli("ping", "--unguarded", "--max-ttl", "1h").exits(69).err
 
 
+@with_builds("wheel")
+def test_ping_and_doctor_agree_with_run_on_a_single_guarded_server(cli, run):
+    guarded = ["--restart-guard=true", "--max-ttl=1h"]
+    for command in ("ping", "doctor"):
+        cli(command, *guarded).exits(69).expect("no lock can be granted: .*restart guard active")
+    run("true", *guarded).exits(69)
+    cli("ping").exits()
+    cli("ping", "--restart-guard=true", "--max-ttl=1s", "--wait=1m").exits()
+
+
 def test_ping_fails_while_the_restart_guard_prevents_grants(cli, run, bed, url):
     quorum = ["--url", ",".join([url, *bed.servers(2)])]
     run("true", *quorum).exits()

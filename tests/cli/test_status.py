@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 from datetime import datetime
 
@@ -38,6 +39,20 @@ def test_status_lists_the_locks_in_use(cli, bed, url, exact):
             env = {"QUORLOCK_URL": ", ".join(urls) + "\n", "QUORLOCK_EXACT_KEYS": str(exact)}
             listed = cli("status", "--prefix", "o*/", "--key-prefix", "[p]:", "--json", **env).exits()
     assert [lock["name"] for lock in json.loads(listed.out)] == names
+
+
+@with_builds("wheel")
+def test_the_summary_has_one_row_for_each_lock_with_the_busiest_first(cli, client, stack):
+    assert cli("status", "--summary").exits().out.split() == ["LOCK", "WAITERS", "AGE", "HOLDER"]
+    for lock in [*map(client.lock, ["old", "new\n", "busy", "hot"]), client.semaphore("pool", 2), client.semaphore("pool", 2)]:
+        stack.enter_context(lock)
+    for name in ("busy", "hot", "hot"):
+        cli("run", name, "--wait=1m", "--", "true")
+    eventually(lambda: client.inspect("busy").waiters + client.inspect("hot").waiters == 3)
+    _, *rows = cli("status", "--summary").exits().out.splitlines()
+    assert [row.split()[:2] for row in rows] == [["hot", "2"], ["busy", "1"], ["old", "0"], ["new\\n", "0"], ["pool", "0"]]
+    assert re.fullmatch(rf"hot +2 +\d+s  \S+ pid {os.getpid()} \(python\)", rows[0]) and rows[-1].endswith("(python) and 1 more")
+    assert len(cli("status", "--summary", "--prefix=h").exits().out.splitlines()) == 2
 
 
 def test_status_scans_in_small_steps_and_reports_their_number(cli, bed):

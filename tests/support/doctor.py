@@ -1,6 +1,7 @@
 """Runs `quorlock doctor`, and reads its findings."""
 
 import json
+import re
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -27,6 +28,11 @@ def slow_clock(folder: Path) -> str:
     return str(folder / "clock.so")
 
 
+def commands(fix: str) -> list[str]:
+    """The commands that a fix tells the operator to run, in order."""
+    return re.findall("`(.*?)`", fix)
+
+
 class Report:
     """The findings of one run, whose exit status must agree with them."""
 
@@ -38,7 +44,7 @@ class Report:
         self.findings: list[dict[str, Any]] = json.loads(self.program.out)
         fails = any(finding["status"] == "risk" and not finding["accepted"] for finding in self.findings)
         self.program.exits(int(fails) if can_grant else 69)
-        assert all(bool(finding["fix"] and finding["effect"]) == (finding["status"] == "risk") and finding["detail"] for finding in self.findings)
+        assert all(bool(it["fix"] and it["cost"] and it["effect"]) == (it["status"] == "risk") and it["detail"] for it in self.findings)
 
     def __repr__(self) -> str:
         return "\n".join(f"{it['status']} {it['check']} {it['server']}: {it['detail']}" for it in self.findings)
@@ -49,6 +55,12 @@ class Report:
     def status(self, check: str) -> str | None:
         """The worst status of a check on any server."""
         return next((status for status in ("risk", "unknown", "ok") if check in self.checks(status)), None)
+
+    def remedies(self, check: str) -> list[tuple[str, str]]:
+        """Each fix of a check's risk, with its cost."""
+        assert self.status(check) == "risk", self
+        finding = next(it for it in self.findings if (it["check"], it["status"]) == (check, "risk"))
+        return [(it["fix"], it["cost"]) for it in [finding, *finding["alternatives"]]]
 
     def risk(self, check: str) -> str:
         """The servers and details of a check that must have found a risk."""
