@@ -29,16 +29,23 @@ def add_orders(server):
 def follow(server, fix):
     for command in commands(fix):
         server.sql(command)
-        # The test servers take their options from the command line instead of my.cnf.
         if setting := re.fullmatch(r"SET GLOBAL (\w+) = (\w+)", command):
-            server.server.options.append(f"--{setting[1]}={setting[2]}")
+            with (server.folder / "my.cnf").open("a") as file:
+                file.write(f"[mysqld]\n{setting[1]} = {setting[2]}\n")
+
+
+def use_my_cnf(server):
+    """From its next start on, the server reads my.cnf and what SET PERSIST has stored, and no argument overrides them."""
+    (server.folder / "my.cnf").touch()
+    words = [word for word in server.server.serve() + server.server.options if not word.startswith(("--innodb-flush-log", "--sync-binlog"))]
+    # MariaDB's init file would wait for a replica before the server accepts one.
+    words = [word.replace("--no-defaults", f"--defaults-file={server.folder}/my.cnf") for word in words if not word.startswith("--init-file")]
+    server.server.serve, server.server.options = lambda: words, []
 
 
 def restart(server):
     server.server.process.terminate()
     server.server.process.wait()
-    # MariaDB's init file would wait for a replica before the server accepts one.
-    (server.folder / "init.sql").write_text("")
     server.start()
     assert server.numbers("SELECT id FROM orders ORDER BY id") == ORDERS
 
@@ -110,7 +117,8 @@ def test_mysql_becomes_durable_and_semisynchronous(start, start_server, backend)
     is_mariadb, url = backend == "mysql", f"--url={primary.url}"
     log, position = primary.sql("SHOW MASTER STATUS" if is_mariadb else "SHOW BINARY LOG STATUS").split()[:2]
     source = {"host": HOST, "port": primary.port, "user": USER, "password": PASSWORD, "log_file": log, "log_pos": int(position), "connect_retry": 1}
-    change, word = ("CHANGE MASTER TO", "master") if is_mariadb else ("CHANGE REPLICATION SOURCE TO get_source_public_key = 1,", "source")
+    on_mysql = "CHANGE REPLICATION SOURCE TO get_source_public_key = 1, source_retry_count = 1000,"
+    change, word = ("CHANGE MASTER TO", "master") if is_mariadb else (on_mysql, "source")
     replica.sql(f"{change} {', '.join(f'{word}_{name} = {value!r}' for name, value in source.items())}; START REPLICA")
     add_orders(primary)
     eventually(lambda: replica.numbers("SELECT id FROM orders"))
@@ -123,8 +131,9 @@ def test_mysql_becomes_durable_and_semisynchronous(start, start_server, backend)
     follow(replica, on_replicas)
     replica.sql("STOP REPLICA; START REPLICA")
     follow(primary, on_primary)
-    restart(replica)
-    restart(primary)
+    for server in (replica, primary):
+        use_my_cnf(server)
+        restart(server)
 
     def await_replicas(count):
         eventually(lambda: primary.sql(f"SHOW STATUS LIKE 'Rpl_semi_sync_{word}_clients'").split()[1] == str(count))
