@@ -81,12 +81,10 @@ def test_doctor_fails_for_a_user_who_cannot_install_the_schema(start, server, ba
 
 
 @on_backends("postgresql")
-def test_a_read_only_role_on_a_primary_can_inspect_but_not_lock(start, server, client, stack):
+def test_a_read_only_role_on_a_primary_is_not_sent_to_the_primary(start, server, stack):
     server.sql(f"CREATE USER reader PASSWORD '{PASSWORD}' IN ROLE app; ALTER USER reader SET default_transaction_read_only = on")
     stack.callback(server.sql, "DROP USER reader")
     as_reader = ["--url", server.url_of("reader")]
-    with client.lock("job"):
-        assert start("quorlock", "status", "job", *as_reader).exits().out.startswith("job: held")
-    for command in ("ping", "doctor"):
+    for command in ("status", "ping", "doctor"):
         printed = repr(start("quorlock", command, *as_reader).exits(69))
         assert "this role is read-only" in printed and "primary" not in printed

@@ -14,7 +14,6 @@ use crate::backend::database::{
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
 use crate::net::risks::Check;
-use crate::options::Role;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -69,14 +68,13 @@ fn time<'a>(time: Duration) -> Argument<'a> {
     number(time.as_micros() as u64)
 }
 
-/// Fails if the first column says that the session is read-only. An observer may use a read-only login on a primary.
-async fn check_writable(rows: &[Row], connection: &Connection, database: &Database) -> DbResult<()> {
+/// Fails if the first column says that the session is read-only. Even reads fail then, because a role's setting hides that of a former primary.
+async fn check_writable(rows: &[Row], connection: &Connection) -> DbResult<()> {
     if !column::<bool>(rows.first(), 0)? {
         return Ok(());
     }
     let source = connection.query(READ_ONLY_SOURCE, &[]).await.and_then(|rows| column::<String>(rows.first(), 0));
     let subject = match source.as_deref() {
-        Ok("user" | "database user" | "client") if database.role() == Role::Observer => return Ok(()),
         Ok("user" | "database user") => "role",
         Ok("client") => "connection",
         Ok("database") => "database",
@@ -87,9 +85,9 @@ async fn check_writable(rows: &[Row], connection: &Connection, database: &Databa
     )))
 }
 
-async fn server_id(connection: &Connection, database: &Database) -> DbResult<Option<String>> {
+async fn server_id(connection: &Connection) -> DbResult<Option<String>> {
     let rows = connection.query(SERVER_ID, &[]).await?;
-    check_writable(&rows, connection, database).await?;
+    check_writable(&rows, connection).await?;
     column(rows.first(), 1)
 }
 
@@ -133,7 +131,7 @@ impl DatabaseSession for PostgreSql {
         if unsigned(settings.first(), 3)? < OLDEST_VERSION {
             return Err(BackendError::refused("the server is too old for quorlock: upgrade to PostgreSQL 11 or later"));
         }
-        check_writable(&settings, &connection, database).await?;
+        check_writable(&settings, &connection).await?;
         stopped?;
         if column(settings.first(), 1)? {
             connection.override_isolation();
@@ -152,13 +150,13 @@ impl DatabaseSession for PostgreSql {
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
-        server_id(&self.connection, &self.database).await
+        server_id(&self.connection).await
     }
 
     async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
         let identify = async {
             let (connection, driver) = Connection::open(&self.database, node).await?;
-            let id = server_id(&connection, &self.database).await;
+            let id = server_id(&connection).await;
             // The driver ends the session properly, or the server would log a broken connection.
             drop(connection);
             driver.await;
