@@ -69,6 +69,19 @@ def test_without_a_member_list_only_a_restarted_server_gets_the_record(start, be
 
 
 @pytest.mark.slow
+def test_a_wrong_database_number_gets_no_record_and_a_spare_only_once_it_is_a_member(start, bed, url):
+    a, b, c, spare = [url, *bed.servers(3)]
+    await_age(spare)
+    deploy(start, a, b, c)
+    for third in (f"{c}/3", spare):
+        start("quorlock", "status", "job", quorum(a, b, third)).exits().expect("record was not copied.*quorlock ping --unguarded")
+        assert data(third) == [{}]
+    start("quorlock", "ping", "--unguarded", quorum(a, b, spare)).exits(69)
+    assert not start("quorlock", "status", "job", quorum(a, b, spare)).exits().err
+    assert connect(spare).exists(RECORD)
+
+
+@pytest.mark.slow
 def test_a_rolling_restart_keeps_the_record_and_the_member_list(start, bed, url):
     urls = [url, *bed.servers(2)]
     await_age(urls[2])

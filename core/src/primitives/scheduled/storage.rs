@@ -19,6 +19,7 @@ use crate::options::{ClientSettings, Role};
 use crate::primitives::admin::inspect::{holder_id, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::Verdict;
+use crate::runtime::events;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -146,8 +147,18 @@ impl Storage {
         let age_us =
             source.zip(encoding::version(latest)).map(|(reply, (fence, _))| reply.time_us.saturating_sub(fence));
         let (age, trusts_urls) = (Duration::from_micros(age_us.unwrap_or(0)), client.settings.role == Role::Full);
-        let behind = behind.filter(|(backend, _)| trusts_urls || backend.connection().should_have_write(age));
-        let requests: Vec<_> = behind.map(|(backend, _)| self.send(&**backend, NO_CLIENT, latest)).collect();
+        let mut requests = Vec::new();
+        for (backend, _) in behind {
+            if trusts_urls || backend.connection().should_have_write(age) {
+                requests.push(self.send(&**backend, NO_CLIENT, latest));
+            } else {
+                events::warn!(
+                    server = backend.address(),
+                    "a job's record was not copied to this server, because a URL may belong to another deployment: if all are right, \
+                     run `quorlock ping --unguarded`, and then this command again"
+                );
+            }
+        }
         join_all(requests).await;
     }
 

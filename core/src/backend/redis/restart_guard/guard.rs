@@ -227,7 +227,7 @@ impl RestartGuard {
         Ok(Identification {
             run,
             reservation,
-            identity: Some(Identity { run: info.run_id, uptime, primary_age, roster }),
+            identity: Some(Identity { run: info.run_id, database: route.address.db, uptime, primary_age, roster }),
             write_error,
         })
     }

@@ -32,6 +32,8 @@ pub(crate) const CHANGED_URL: &str = "the server was behind another URL of this 
 /// What a server reports about itself.
 pub(super) struct Identity {
     pub run: String,
+    /// The database number in its URL.
+    pub database: i64,
     pub uptime: Age,
     /// The time since its start or its promotion, whichever is later.
     pub primary_age: Age,
@@ -151,7 +153,8 @@ impl Members {
         if self.role != Role::Full && self.has_foreign_server(&all) && !self.has_wrong_url.swap(true, Ordering::Relaxed)
         {
             events::warn!(
-                "these URLs differ from the quorum's member list, which stays unchanged: use those of your programs"
+                "these URLs differ from the quorum's member list, which stays unchanged: correct them, or if you have replaced \
+                 a server, run `quorlock ping --unguarded`"
             );
         }
         drop(all);
@@ -284,7 +287,10 @@ impl Members {
         let has_restarted = all[index].identity.as_ref().is_none_or(|it| it.primary_age.at(now) <= age);
         let mut rosters = (0..all.len()).filter_map(|source| roster_entries(&all, source));
         let are_all_listed = rosters.any(|entries| unlisted_servers(&all, &entries).next().is_none());
-        !self.has_wrong_url.load(Ordering::Relaxed) && (has_restarted || are_all_listed)
+        // Deployments that share their servers have the same run IDs.
+        let databases = || all.iter().flat_map(|member| &member.identity).map(|it| it.database);
+        let is_member = are_all_listed && databases().min() == databases().max();
+        !self.has_wrong_url.load(Ordering::Relaxed) && (has_restarted || is_member)
     }
 
     /// Waits until the first attempt to connect to each server has ended.
@@ -397,7 +403,7 @@ mod tests {
         let (uptime, roster) = (Age::now(Duration::from_secs(uptime)), Roster::parse(&format!("{run} 0 {listed}"), 0));
         members.on_connected(
             index,
-            Some(Identity { run: run.to_owned(), uptime, primary_age: uptime, roster: Some(roster) }),
+            Some(Identity { run: run.to_owned(), database: 0, uptime, primary_age: uptime, roster: Some(roster) }),
         );
     }
 
