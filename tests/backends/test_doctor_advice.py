@@ -91,7 +91,10 @@ def test_postgresql_becomes_durable_and_synchronous(start, start_server, stack, 
     eventually(lambda: primary.sql("SELECT sync_state FROM pg_stat_replication") == "sync")
     if only_locks:
         parameter = re.search(r"add (\S+) to quorlock's URL", fix)[1]
-        assert parameter in Report(start, url).remedies("replication")[0][0]
+        (by_url, _), (by_role, _) = Report(start, url).remedies("replication")
+        primary.sql(primary.AS_APP + commands(by_role)[0])
+        assert parameter in by_url and Report(start, url).status("replication") == "ok"
+        primary.sql("ALTER ROLE app RESET synchronous_commit")
         url += f"?{parameter}"
     assert Report(start, url, "--strict").program.process.returncode == 0
 

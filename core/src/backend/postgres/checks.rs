@@ -40,7 +40,7 @@ const FAILOVER_LOSES: Risk = Risk::new(
     "replicate only the locks synchronously: add options=-csynchronous_commit%3Don to quorlock's URL, and run \
      `ALTER SYSTEM SET synchronous_commit = local`, `ALTER SYSTEM SET synchronous_standby_names = '*'` and `SELECT pg_reload_conf()`",
     "no lock is granted or renewed while all standbys are down. Other commits then wait only if they use NOTIFY or their own \
-     synchronous_commit. A pooler may reject the URL parameter",
+     synchronous_commit. A pooler may reject or ignore the URL parameter",
 )
 .or(&[(
     "replicate everything synchronously: run `ALTER SYSTEM SET synchronous_commit = on`, \
@@ -52,8 +52,12 @@ const COMMITS_LOCALLY: Risk = Risk::new(
     Check::Replication,
     PROMOTES_STALE_STANDBY,
     "add options=-csynchronous_commit%3Don to quorlock's URL",
-    "no lock is granted or renewed while the synchronous standbys are down. A pooler may reject the URL parameter",
+    "no lock is granted or renewed while the synchronous standbys are down. A pooler may reject or ignore the URL parameter",
 )
+.or(&[(
+    "as quorlock's user, run `ALTER ROLE CURRENT_USER SET synchronous_commit = on`, and reconnect its clients and any pooler",
+    "every commit of that user hangs while the synchronous standbys are down, so give the locks a user of their own",
+)])
 .fenced();
 const SUBSCRIBER_CONFIRMS: Risk = Risk::new(
     Check::Replication,

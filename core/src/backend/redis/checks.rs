@@ -24,7 +24,7 @@ pub(super) const EVICTS: Risk = Risk::new(
     COST_OF_MOVING,
 )
 .or(&[(
-    "run `CONFIG SET maxmemory-policy noeviction` and `CONFIG REWRITE`",
+    "run `CONFIG SET maxmemory-policy noeviction` and `CONFIG REWRITE`. If that cannot save it, add the setting to the server's arguments",
     "a full server rejects locks and your application's writes, so never do this on a cache",
 )])
 .fenced();
@@ -39,7 +39,7 @@ const FORGETS_WITHOUT_AOF: Risk = Risk::new(
 const FORGETS: Risk = FORGETS_WITHOUT_AOF.or(&[(
     "on the running server, run `CONFIG SET appendonly yes`, and wait until `INFO persistence` shows aof_rewrite_in_progress:0, \
      aof_rewrite_scheduled:0 and aof_last_bgrewrite_status:ok. Then run `CONFIG SET appendfsync always`, \
-     `CONFIG SET no-appendfsync-on-rewrite no` and `CONFIG REWRITE`",
+     `CONFIG SET no-appendfsync-on-rewrite no` and `CONFIG REWRITE`. If that cannot save them, add the settings to the server's arguments",
     "every write waits for the disk, your application's too. Do not edit redis.conf first: a server that restarts with appendonly yes \
      before it has written its append-only file loses all its data",
 )]);
@@ -59,7 +59,7 @@ const OLD_PRIMARY_GRANTS: Risk = Risk::new(
 )
 .or(&[(
     "with two or more replicas, run `CONFIG SET min-replicas-to-write N`, `CONFIG SET min-replicas-max-lag 10` and `CONFIG REWRITE` on \
-     all servers, where N is half of the replicas, rounded up",
+     all servers, where N is half of the replicas, rounded up. If that cannot save them, add the settings to the servers' arguments",
     "the primary rejects locks and your application's writes while fewer than N replicas are up",
 )])
 .fenced();
