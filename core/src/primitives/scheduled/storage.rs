@@ -155,7 +155,7 @@ impl Storage {
                 events::warn!(
                     server = backend.address(),
                     "a job's record was not copied to this server, because a URL may belong to another deployment: if all are right, \
-                     run `quorlock ping --unguarded`, and then this command again"
+                     run `quorlock ping --unguarded --wait 5m` and then this command again, or wait for the job's next run"
                 );
             }
         }

@@ -154,7 +154,7 @@ impl Members {
         {
             events::warn!(
                 "these URLs differ from the quorum's member list, which stays unchanged: correct them, or if you have replaced \
-                 a server, run `quorlock ping --unguarded`"
+                 a server, run `quorlock ping --unguarded --wait 5m`"
             );
         }
         drop(all);
