@@ -1,9 +1,10 @@
 //! The subcommands for operators: `status`, `watch` and `break`.
 
+use crate::arguments::StatusArguments;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::record::Checks;
 use crate::settings::Settings;
-use crate::show;
+use crate::{show, summary};
 use quorlock::bridge::{self, block_on};
 use quorlock::{Client, ErrorKind, Status};
 use std::fmt::Display;
@@ -26,8 +27,8 @@ struct Lookup<'a> {
 }
 
 impl<'a> Lookup<'a> {
-    fn new(settings: &Settings, name: &'a str) -> quorlock::Result<Lookup<'a>> {
-        let (client, other) = (settings.client()?, settings.with_other_key_style().client().ok());
+    fn new(client: Client, settings: &Settings, name: &'a str) -> quorlock::Result<Lookup<'a>> {
+        let other = settings.with_other_key_style().observer().ok();
         Ok(Lookup { name, client, other, exact_keys: settings.exact_keys() })
     }
 
@@ -60,7 +61,7 @@ impl<'a> Lookup<'a> {
 }
 
 pub(crate) fn status(settings: &Settings, name: &str, json: bool, checks: &Checks) -> Outcome {
-    let lookup = Lookup::new(settings, name)?;
+    let lookup = Lookup::new(settings.observer()?, settings, name)?;
     let (status, under_other_key) = lookup.find()?;
     let record = match block_on(lookup.client.job_record(name)) {
         // The lock is still worth showing. An ACL may allow only its own keys.
@@ -82,12 +83,13 @@ pub(crate) fn status(settings: &Settings, name: &str, json: bool, checks: &Check
 }
 
 pub(crate) fn metrics(settings: &Settings, name: &str) -> Outcome {
-    print(block_on(settings.client()?.job_metrics([name]))?.trim_end())?;
+    print(block_on(settings.observer()?.job_metrics([name]))?.trim_end())?;
     Ok(0)
 }
 
-pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
-    let (client, started) = (settings.client()?, Instant::now());
+pub(crate) fn list(settings: &Settings, arguments: &StatusArguments) -> Outcome {
+    let (prefix, json, mut summarized) = (arguments.prefix.as_deref().unwrap_or_default(), arguments.json, Vec::new());
+    let (client, started) = (settings.observer()?, Instant::now());
     let mut listing = block_on(bridge::list(&client, prefix))?;
     let (mut count, mut exit_status, mut stdout) = (0, 0, io::BufWriter::new(io::stdout()));
     while let Some(batch) = block_on(listing.next_batch())? {
@@ -96,6 +98,8 @@ pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
                 Ok(status) if show::is_held(&status) || status.waiters > 0 => {
                     if json {
                         write!(stdout, "{}{}", if count == 0 { '[' } else { ',' }, show::lock_json(&name, &status))?;
+                    } else if arguments.summary {
+                        summarized.push((name, status));
                     } else {
                         writeln!(stdout, "{}", show::lock(&name, &status))?;
                     }
@@ -112,19 +116,22 @@ pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
     if json {
         print(if count == 0 { "[]" } else { "]" })?;
     }
+    if arguments.summary {
+        print(summary::table(summarized).join("\n"))?;
+    }
     let reads: u64 = client.stats().servers.iter().map(|server| server.calls).sum();
     let (scans, ms) = (listing.commands, started.elapsed().as_millis());
     warn(format_args!(
         "{count} in use. Cost in commands: {scans} to scan all keys, {reads} to read the locks; {ms} ms"
     ));
-    if !settings.exact_keys() && settings.with_other_key_style().client().is_ok() {
+    if !settings.exact_keys() && settings.with_other_key_style().observer().is_ok() {
         warn("locks that the drop-ins hold under bare keys are only listed with --exact-keys");
     }
     Ok(exit_status)
 }
 
 pub(crate) fn watch(settings: &Settings, name: &str, json: bool) -> Outcome {
-    let lookup = Lookup::new(settings, name)?;
+    let lookup = Lookup::new(settings.observer()?, settings, name)?;
     let (mut shown, mut in_outage) = (None, false);
     loop {
         match lookup.find() {
@@ -157,7 +164,7 @@ pub(crate) fn watch(settings: &Settings, name: &str, json: bool) -> Outcome {
 }
 
 pub(crate) fn break_lock(settings: &Settings, name: &str, yes: bool) -> Outcome {
-    let lookup = Lookup::new(settings, name)?;
+    let lookup = Lookup::new(settings.client()?, settings, name)?;
     if !yes && !io::stdin().is_terminal() {
         return Err(Failure::new(
             exit::USAGE,

@@ -3,16 +3,18 @@
 use crate::admin::print;
 use crate::arguments::DoctorArguments;
 use crate::exit::{self, Failure, Outcome};
-use crate::settings::Settings;
+use crate::settings::{SERVER_TIMEOUT, Settings};
 use crate::show::{GREEN, RED, YELLOW, paint};
-use crate::{escape, ping};
-use quorlock::bridge::{Check, Finding, block_on, diagnose};
+use crate::wrap::{terminal_width, wrap};
+use crate::{escape, obstacle};
+use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose_and_probe};
 use serde_json::{Value, json};
 
 /// How many servers, or different details, one entry names. The JSON has all.
 const MAX_LISTED: usize = 3;
 /// The indentation of an entry's further lines, which start below the name of its check.
 const INDENT: usize = 9;
+const CHECK_WIDTH: usize = 19;
 
 /// In the order of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,12 +28,12 @@ enum Status {
 pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcome {
     let prefix = arguments.prefix.as_deref();
     let client = settings.for_test_lock(prefix).examiner()?;
-    let (servers, obstacle) = ping::check(&client, prefix, false)?;
-    let has_one_url = servers.len() == 1;
-    let probed = servers.into_iter().map(|(server, grant_error, _)| (server, grant_error)).collect();
-    let findings = block_on(diagnose(&client, probed, prefix, arguments.ttl, arguments.server_timeout))?;
-    // The ping sees neither the restart guard of a single server, nor the test locks on a cluster's other primaries.
-    let refusal = findings.iter().find(|it| has_one_url && it.check == Check::TestLock && it.risk.is_some());
+    let pinged = block_on(client.ping(SERVER_TIMEOUT))?;
+    let (findings, grant_errors) =
+        block_on(diagnose_and_probe(&client, &pinged, prefix, arguments.ttl, arguments.server_timeout))?;
+    let obstacle = obstacle::to_grant(&client, &pinged, &grant_errors);
+    // That test lock reaches neither a cluster's other primaries, nor a database without the schema.
+    let refusal = findings.iter().find(|it| pinged.len() == 1 && it.check == Check::TestLock && it.risk.is_some());
     let obstacle = obstacle.or(refusal.map(|it| format!("{} grants no locks: {}", it.server, it.detail)));
     let is_accepted = |finding: &Finding| arguments.accept.iter().any(|name| name == finding.check.name());
     let status = |finding: &Finding| match finding.risk {
@@ -63,6 +65,7 @@ pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcom
 }
 
 fn to_json((status, finding): &(Status, &Finding)) -> Value {
+    let remedies = finding.risk.map(|risk| risk.remedies()).unwrap_or_default();
     json!({
         "check": finding.check.name(),
         "server": finding.server,
@@ -75,7 +78,21 @@ fn to_json((status, finding): &(Status, &Finding)) -> Value {
         "detail": finding.detail,
         "effect": finding.risk.map(|risk| risk.effect()),
         "fix": finding.risk.map(|risk| risk.fix()),
+        "cost": remedies.first().map(|(_, cost)| cost),
+        "alternatives": remedies.iter().skip(1).map(|(fix, cost)| json!({"fix": fix, "cost": cost})).collect::<Value>(),
+        "fenced": finding.risk.map(|risk| risk.is_fenced()),
     })
+}
+
+fn advice(check: Check, risk: Risk) -> Vec<String> {
+    let mut lines = vec![format!("Effect: {}", risk.effect())];
+    if risk.is_fenced() {
+        lines.push(format!("Fencing covers this: if your writes check fencing tokens, pass --accept {}", check.name()));
+    }
+    for (index, (fix, cost)) in risk.remedies().into_iter().enumerate() {
+        lines.extend([format!("{}: {fix}", if index == 0 { "Fix" } else { "Or" }), format!("Cost: {cost}")]);
+    }
+    lines
 }
 
 /// Returns one entry for each outcome of each check, however many servers have it.
@@ -109,9 +126,7 @@ fn report(findings: &[(Status, &Finding)]) -> Vec<String> {
             Status::Ok => vec![format!("{}; the others are ok too", with_servers(&details[0]))],
             _ => shorten(details.iter().map(with_servers).collect(), MAX_LISTED),
         };
-        text.extend(
-            risk.iter().flat_map(|risk| [format!("Effect: {}", risk.effect()), format!("Fix: {}", risk.fix())]),
-        );
+        text.extend(risk.into_iter().flat_map(|risk| advice(check, risk)));
         lines.extend(format_entry(status, check.name(), &text));
     }
     if !skipped.is_empty() {
@@ -133,8 +148,15 @@ fn format_entry(status: Status, check: &str, text: &[String]) -> Vec<String> {
         Status::Unknown => (YELLOW, "unknown"),
         Status::Ok => (GREEN, "ok"),
     };
-    let mut head = format!("{} {check:18} ", paint(colour, &format!("{word:8}")));
-    text.iter().map(|line| std::mem::replace(&mut head, " ".repeat(INDENT)) + &escape::text(line)).collect()
+    let width = terminal_width().unwrap_or(usize::MAX);
+    let lines = text.iter().enumerate().map(|(index, line)| {
+        let (head, column) = match index {
+            0 => (format!("{} {check:CHECK_WIDTH$}", paint(colour, &format!("{word:8}"))), INDENT + CHECK_WIDTH),
+            _ => (" ".repeat(INDENT), INDENT),
+        };
+        head + &wrap(&escape::text(line), column, INDENT + 2, width)
+    });
+    lines.collect()
 }
 
 fn shorten(mut items: Vec<String>, max: usize) -> Vec<String> {

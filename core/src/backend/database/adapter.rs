@@ -316,11 +316,17 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
             let unknown =
                 |error: BackendError| S::CHECKS.iter().map(|check| (*check, Err(error.cause.clone()))).collect();
             let mut verdicts: Vec<_> = settings.unwrap_or_else(unknown);
+            let commit_wait =
+                verdicts.extract_if(.., |(check, _)| *check == Check::TestLock).find_map(|(_, it)| it.ok());
             verdicts.push((Check::Clock, clock));
             verdicts.extend(fifo.map(|verdict| (Check::Fifo, verdict)));
             findings.extend(Finding::all(address, verdicts));
-            Examination { findings, ..Examination::default() }
+            Examination { findings, commit_wait, ..Examination::default() }
         })
+    }
+
+    fn lacks_schema(&self) -> bool {
+        self.0.connector.supervisor.current().is_some_and(|session| session.lacks_schema())
     }
 
     fn awaits_late_reply(&self) -> bool {
@@ -331,7 +337,7 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
         let executor = self.0.clone();
         executor.database.setup.registration.stop();
         Box::pin(async move {
-            if executor.connector.supervisor.current().is_some() {
+            if executor.database.setup.registration.is_needed && executor.connector.supervisor.current().is_some() {
                 let _ = executor.write_registration(Duration::ZERO).await;
             }
         })

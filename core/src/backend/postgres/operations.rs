@@ -15,6 +15,7 @@ use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
 use crate::net::risks::Check;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 use tokio_postgres::Row;
@@ -29,7 +30,10 @@ const SETTINGS: &str = "SELECT pg_is_in_recovery() OR current_setting('transacti
 /// A promoted standby has the system identifier of its primary, so the start time identifies a server.
 const SERVER_ID: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
-const READ_WITH_TIME: &str = "SELECT quorlock.read($1), (date_part('epoch', clock_timestamp()) * 1e6)::int8";
+/// Where a primary's read-only default comes from. A standby returns no row.
+const READ_ONLY_SOURCE: &str = "SELECT source FROM pg_catalog.pg_settings \
+    WHERE name = 'default_transaction_read_only' AND setting = 'on' AND NOT pg_is_in_recovery()";
+const NOW_US: &str = "(date_part('epoch', clock_timestamp()) * 1e6)::int8";
 /// No function of the schema lists values, so this needs the permission to read the table.
 const SCAN_VALUES: &str =
     "SELECT key FROM quorlock.kept WHERE position($1 IN key) = 1 AND substr(key, length(key) - length($2) + 1) = $2";
@@ -42,6 +46,7 @@ pub(crate) struct PostgreSql {
     connection: Connection,
     backend_pid: i32,
     schema_version: u64,
+    lacks_schema: AtomicBool,
 }
 
 /// An argument of an SQL function.
@@ -63,17 +68,26 @@ fn time<'a>(time: Duration) -> Argument<'a> {
     number(time.as_micros() as u64)
 }
 
-/// Fails if the first column says that the server is read-only.
-fn check_writable(rows: &[Row]) -> DbResult<()> {
-    if column(rows.first(), 0)? {
-        return Err(BackendError::not_sent("the server is read-only: connect to the primary"));
+/// Fails if the first column says that the session is read-only. Even reads fail then, because a role's setting hides that of a former primary.
+async fn check_writable(rows: &[Row], connection: &Connection) -> DbResult<()> {
+    if !column::<bool>(rows.first(), 0)? {
+        return Ok(());
     }
-    Ok(())
+    let source = connection.query(READ_ONLY_SOURCE, &[]).await.and_then(|rows| column::<String>(rows.first(), 0));
+    let subject = match source.as_deref() {
+        Ok("user" | "database user") => "role",
+        Ok("client") => "connection",
+        Ok("database") => "database",
+        _ => return Err(BackendError::not_sent("the server is read-only: connect to the primary")),
+    };
+    Err(BackendError::not_sent(format!(
+        "this {subject} is read-only (default_transaction_read_only): use one that may write"
+    )))
 }
 
 async fn server_id(connection: &Connection) -> DbResult<Option<String>> {
     let rows = connection.query(SERVER_ID, &[]).await?;
-    check_writable(&rows)?;
+    check_writable(&rows, connection).await?;
     column(rows.first(), 1)
 }
 
@@ -87,6 +101,14 @@ impl PostgreSql {
 
     async fn value<T: FromSqlOwned>(&self, function: &str, args: &[Argument<'_>]) -> DbResult<T> {
         column(self.call(function, args).await?.first(), 0)
+    }
+
+    /// Looks for a missing schema again, because another client may have installed it since.
+    async fn has_schema(&self) -> DbResult<bool> {
+        if self.lacks_schema() && schema::version(&self.connection).await?.is_some() {
+            self.lacks_schema.store(false, Ordering::Relaxed);
+        }
+        Ok(!self.lacks_schema())
     }
 
     fn claim_window(&self) -> Argument<'_> {
@@ -109,14 +131,22 @@ impl DatabaseSession for PostgreSql {
         if unsigned(settings.first(), 3)? < OLDEST_VERSION {
             return Err(BackendError::refused("the server is too old for quorlock: upgrade to PostgreSQL 11 or later"));
         }
-        check_writable(&settings)?;
+        check_writable(&settings, &connection).await?;
         stopped?;
         if column(settings.first(), 1)? {
             connection.override_isolation();
         }
         let backend_pid = column(settings.first(), 2)?;
-        let schema_version = schema::prepare(&connection, version?, database).await?;
-        Ok((PostgreSql { database: database.clone(), node, connection, backend_pid, schema_version }, driver))
+        let installed = schema::prepare(&connection, version?, database).await?;
+        let (schema_version, lacks_schema) = (installed.unwrap_or_default(), installed.is_none().into());
+        Ok((
+            PostgreSql { database: database.clone(), node, connection, backend_pid, schema_version, lacks_schema },
+            driver,
+        ))
+    }
+
+    fn lacks_schema(&self) -> bool {
+        self.lacks_schema.load(Ordering::Relaxed)
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -137,7 +167,7 @@ impl DatabaseSession for PostgreSql {
 
     async fn examine(&self) -> DbResult<Vec<(Check, Verdict)>> {
         let rows = self.connection.query(checks::FACTS, &[]).await?;
-        Ok(checks::judge(&Facts(Ok(column(rows.first(), 0)?))).into())
+        Ok(checks::judge(&Facts(Ok(column(rows.first(), 0)?))))
     }
 
     async fn close(&self) {
@@ -206,6 +236,9 @@ impl DatabaseSession for PostgreSql {
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
         let mut snapshot = Snapshot::default();
+        if !self.has_schema().await? {
+            return Ok(snapshot);
+        }
         for row in self.call("look", &[bytes(key)]).await?.iter().map(Some) {
             match (column(row, 0)?, unsigned(row, 1)?) {
                 (None, fence) => snapshot.last_fence = Some(fence),
@@ -225,20 +258,31 @@ impl DatabaseSession for PostgreSql {
     }
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
+        if !self.has_schema().await? {
+            return Ok(None);
+        }
         self.value("read", &[bytes(key)]).await
     }
 
     async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
-        let rows = self.connection.query(READ_WITH_TIME, &[(&key.as_bytes(), Type::BYTEA)]).await?;
+        let value = if self.has_schema().await? { "quorlock.read($1)" } else { "NULL::bytea" };
+        let rows =
+            self.connection.query(&format!("SELECT {value}, {NOW_US}"), &[(&key.as_bytes(), Type::BYTEA)]).await?;
         Ok((column(rows.first(), 0)?, unsigned(rows.first(), 1)?))
     }
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
+        if !self.has_schema().await? {
+            return Ok(Vec::new());
+        }
         let rows = self.call("keys", &[bytes(prefix)]).await?;
         Ok(rows.iter().flat_map(|row| row.try_get(0)).flat_map(String::from_utf8).collect())
     }
 
     async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
+        if !self.has_schema().await? {
+            return Ok(Vec::new());
+        }
         let (prefix, suffix) = (prefix.as_bytes(), suffix.as_bytes());
         let rows = self.connection.query(SCAN_VALUES, &[(&prefix, Type::BYTEA), (&suffix, Type::BYTEA)]).await;
         let rows = rows.map_err(|error| schema::with_select_advice(error, &self.database))?;

@@ -15,10 +15,11 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
-use crate::options::ClientSettings;
+use crate::options::{ClientSettings, Role};
 use crate::primitives::admin::inspect::{holder_id, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::Verdict;
+use crate::runtime::events;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
@@ -141,7 +142,23 @@ impl Storage {
             |reply: &RecordReply| reply.value.as_deref().and_then(encoding::version) < encoding::version(latest);
         let servers = client.backends.iter().zip(&ballot.results);
         let behind = servers.filter(|(_, result)| matches!(result, Some(Ok(reply)) if is_behind(reply)));
-        let requests: Vec<_> = behind.map(|(backend, _)| self.send(&**backend, NO_CLIENT, latest)).collect();
+        // An operator's URL may lead to another deployment, which would then skip the job's tick. A version starts with a clock reading.
+        let source = ballot.replies().find(|reply| reply.value.as_deref() == Some(latest));
+        let age_us =
+            source.zip(encoding::version(latest)).map(|(reply, (fence, _))| reply.time_us.saturating_sub(fence));
+        let (age, trusts_urls) = (Duration::from_micros(age_us.unwrap_or(0)), client.settings.role == Role::Full);
+        let mut requests = Vec::new();
+        for (backend, _) in behind {
+            if trusts_urls || backend.connection().should_have_write(age) {
+                requests.push(self.send(&**backend, NO_CLIENT, latest));
+            } else {
+                events::warn!(
+                    server = backend.address(),
+                    "a job's record was not copied to this server, because a URL may belong to another deployment: if all are right, \
+                     run `quorlock ping --unguarded --wait 5m` and then this command again, or wait for the job's next run"
+                );
+            }
+        }
         join_all(requests).await;
     }
 
