@@ -26,7 +26,7 @@ function prepareClaim({ dialect, placeholders }, lease, options, block) {
   const { Lease, nativeOf } = require('./lease.js')
   if (!(lease instanceof Lease)) throw invalidSecret('lease', lease, 'must be a lease')
   const { wait, idleTimeout } = checkOptions(options, { wait: is.number, idleTimeout: is.number })
-  const claim = orThrow(native().sqlClaim(nativeOf(lease), dialect, block !== undefined, wait, idleTimeout, placeholders, block?.savepoint))
+  const claim = orThrow(native().sqlClaim(nativeOf(lease), dialect, block !== undefined, wait, idleTimeout, placeholders, block?.checks))
   return async (db) => {
     let unexpected
     for (let sql = claim.statement(); sql; sql = claim.statement()) {
@@ -39,6 +39,7 @@ function prepareClaim({ dialect, placeholders }, lease, options, block) {
     }
     if (unexpected) throw unexpected
     orThrow(claim.finish(nativeOf(lease)))
+    if (block) block.checks = claim.block()
   }
 }
 

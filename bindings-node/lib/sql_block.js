@@ -2,7 +2,7 @@
 // The end of a fenced transaction's body. The database confirms that the transaction is the one that has claimed, and the caller learns
 // its outcome.
 const { QuorlockError, orThrow } = require('./error.js')
-const { describeError, native } = require('./sql_adapters.js')
+const { describeError, firstColumn, native } = require('./sql_adapters.js')
 const { runGuarded } = require('./sql_guard.js')
 const { hasRun } = require('./unfinished.js')
 
@@ -24,8 +24,8 @@ class Block {
   constructor(dialect, lease) {
     this.#dialect = dialect
     this.#lease = lease
-    /** The claim sets it. */
-    this.savepoint = orThrow(native().outermostSqlBlock(dialect))
+    /** The claim replaces them with ones that are bound to its transaction. */
+    this.checks = orThrow(native().outermostSqlBlock(dialect))
   }
 
   /** Returns the error for a transaction that PostgreSQL has aborted. */
@@ -39,22 +39,41 @@ class Block {
    */
   async run(db, body) {
     try {
-      const result = hasRun(await runGuarded(db, body, () => new QuorlockError(this.savepoint.ended())), body)
-      await db.query(this.savepoint.beforeCommit()).catch((error) => Promise.reject(this.#explain(error) ?? error))
+      const result = hasRun(await runGuarded(db, body, () => new QuorlockError(this.checks.ended())), body)
+      const isSame = await this.#confirms(db, [this.checks.beforeCommit()]).catch((error) => Promise.reject(this.#explain(error) ?? error))
+      if (!isSame) throw new QuorlockError(this.checks.ended())
       this.#isCommitting = true
       return result
     } catch (error) {
-      // A connection that is broken has not committed either.
-      const hasEnded = await db.query(this.savepoint.beforeRollback()).then(() => false, (failure) => this.#explain(failure)?.outcome === 'unknown')
-      if (hasEnded) this.#outcome = this.savepoint.outcomeAfterEnd(describeError(error, this.#dialect).code)
+      if (await this.#hasEnded(db)) this.#outcome = this.checks.outcomeAfterEnd(describeError(error, this.#dialect).code)
       throw error
+    }
+  }
+
+  /** @type {(db: Adapter, statements: string[]) => Promise<boolean>} */
+  async #confirms(db, statements) {
+    let result
+    for (const sql of statements) result = await db.query(sql)
+    return this.checks.confirms(firstColumn(result))
+  }
+
+  /** @type {(db: Adapter) => Promise<boolean>} */
+  async #hasEnded(db) {
+    try {
+      return !(await this.#confirms(db, [this.checks.beforeRollback()]).catch((failure) => {
+        const fallback = this.checks.rollbackFallback(describeError(failure, this.#dialect).code)
+        return fallback.length > 0 ? this.#confirms(db, fallback) : Promise.reject(failure)
+      }))
+    } catch (failure) {
+      // A connection that is broken has not committed either.
+      return this.#explain(failure)?.outcome === 'unknown'
     }
   }
 
   /** @type {(error: unknown) => QuorlockError | undefined} */
   #explain(error) {
     const { code, message } = describeError(error, this.#dialect)
-    const failure = this.savepoint.failed(code, message)
+    const failure = this.checks.failed(code, message)
     return failure ? new QuorlockError(failure) : undefined
   }
 
@@ -72,7 +91,7 @@ class Block {
    */
   reportFailure(error) {
     const isCommitError = this.#isCommitting && !(error instanceof QuorlockError)
-    const value = isCommitError ? this.savepoint.outcomeOfFailedCommit(describeError(error, this.#dialect).code) : this.#outcome
+    const value = isCommitError ? this.checks.outcomeOfFailedCommit(describeError(error, this.#dialect).code) : this.#outcome
     this.report(value)
     if (typeof error === 'object' && error !== null) Reflect.defineProperty(error, 'transactionOutcome', { value, writable: true, configurable: true })
   }

@@ -75,6 +75,11 @@ impl Claim {
         self.0.failed(&code, &message)
     }
 
+    #[napi(catch_unwind)]
+    pub fn block(&self) -> Option<SqlBlock> {
+        self.0.block().map(SqlBlock)
+    }
+
     /// Returns the failure unless the transaction is fenced.
     #[napi(catch_unwind)]
     pub fn finish(&self, lease: &Lease) -> Option<Failure> {
@@ -89,7 +94,7 @@ pub struct SqlBlock(sql::Block);
 /// Creates the only block of a transaction.
 #[napi(catch_unwind)]
 pub fn outermost_sql_block(dialect: String) -> Either<SqlBlock, Failure> {
-    or_failure(dialect.parse().map(|dialect| SqlBlock(sql::Block::new(dialect, 0))))
+    or_failure(dialect.parse().map(|dialect| SqlBlock(sql::Block::outermost(dialect))))
 }
 
 #[napi]
@@ -107,6 +112,16 @@ impl SqlBlock {
     #[napi(catch_unwind)]
     pub fn failed(&self, code: String, message: String) -> Option<Failure> {
         self.0.failed(&code, &message).map(Into::into)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn rollback_fallback(&self, code: String) -> Vec<String> {
+        self.0.rollback_fallback(&code)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn confirms(&self, values: Vec<i64>) -> bool {
+        self.0.confirms(&values)
     }
 
     #[napi(catch_unwind)]

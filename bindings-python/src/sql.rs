@@ -70,6 +70,10 @@ impl Claim {
         self.core().failed(code, message)
     }
 
+    fn block(&self) -> Option<SqlBlock> {
+        self.core().block().map(SqlBlock)
+    }
+
     fn finish(&self, py: Python<'_>, lease: &Lease) -> PyResult<()> {
         let result = self.core().finish(&lease.core());
         result.map_err(|error| errors::to_python(py, error))
@@ -83,9 +87,9 @@ pub struct SqlBlock(sql::Block);
 #[pymethods]
 impl SqlBlock {
     #[new]
-    fn new(py: Python<'_>, dialect: &str, depth: u32) -> PyResult<SqlBlock> {
+    fn new(py: Python<'_>, dialect: &str, depth: u32, is_outermost: bool) -> PyResult<SqlBlock> {
         let dialect = dialect.parse().map_err(|error| errors::to_python(py, error))?;
-        Ok(SqlBlock(sql::Block::new(dialect, depth)))
+        Ok(SqlBlock(if is_outermost { sql::Block::outermost(dialect) } else { sql::Block::new(dialect, depth) }))
     }
 
     fn before_commit(&self) -> String {
@@ -94,6 +98,14 @@ impl SqlBlock {
 
     fn before_rollback(&self) -> String {
         self.0.before_rollback()
+    }
+
+    fn rollback_fallback(&self, code: &str) -> Vec<String> {
+        self.0.rollback_fallback(code)
+    }
+
+    fn confirm(&self, py: Python<'_>, values: Vec<i64>) -> PyResult<()> {
+        if self.0.confirms(&values) { Ok(()) } else { Err(errors::to_python(py, sql::Block::ended())) }
     }
 
     fn failed(&self, py: Python<'_>, code: &str, message: &str) -> Option<Py<PyAny>> {

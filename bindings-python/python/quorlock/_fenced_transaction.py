@@ -30,7 +30,8 @@ class _Claim:
     def _prepare(self, first_statement: bool, block: _quorlock.SqlBlock | None) -> _quorlock.Claim:
         return _quorlock.Claim(self.lease, self._db.dialect, first_statement, *self._timeouts, self._db.placeholders, block)
 
-    async def run(self, first_statement: bool = False, block: _quorlock.SqlBlock | None = None) -> None:
+    async def run(self, first_statement: bool = False, block: _quorlock.SqlBlock | None = None) -> _quorlock.SqlBlock | None:
+        """Claim, and return `block`, bound to this transaction."""
         claim = self._prepare(first_statement, block)
         unexpected = None
         while (statement := claim.statement()) is not None:
@@ -43,6 +44,7 @@ class _Claim:
             raise unexpected
         claim.finish(self.lease)
         self._db.after_claim()
+        return claim.block()
 
 
 async def _begin_fenced(adapter: Adapter, claim: _Claim) -> SqlBlock:
@@ -51,9 +53,9 @@ async def _begin_fenced(adapter: Adapter, claim: _Claim) -> SqlBlock:
         stack, is_new = AsyncExitStack(), False
         try:
             is_new = await _begin(adapter, stack)
-            savepoint = _quorlock.SqlBlock(adapter.dialect, adapter.depth())
-            await claim.run(is_new, savepoint)
-            return SqlBlock(adapter, savepoint, stack)
+            checks = await claim.run(is_new, _quorlock.SqlBlock(adapter.dialect, adapter.depth(), adapter.commits))
+            assert checks is not None
+            return SqlBlock(adapter, checks, stack)
         except BaseException as error:
             with noting_failed_rollback(error):
                 await stack.__aexit__(type(error), error, error.__traceback__)

@@ -101,6 +101,10 @@ class Adapter(Executor):
     async def begin(self, stack: AsyncExitStack) -> bool:
         """Begin a transaction that ends with `stack`. Return True if it is certain to be a new one that has run no statement."""
 
+    async def run_check(self, statement: str) -> Result:
+        """Execute a statement at the block's end, where the transaction may have failed."""
+        return await self.run(statement)
+
     def depth(self) -> int:
         """Return a number that differs between the nested blocks of a transaction."""
         return 0
@@ -256,7 +260,7 @@ class Asyncpg(Adapter):
     placeholders = "$1"
 
     async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
-        if parameters:
+        if parameters or statement.startswith("SELECT"):
             return Result([row[0] for row in await self.db.fetch(statement, *parameters)], -1)
         # In PostgreSQL, our other statements return no rows. `execute` keeps them out of the statement cache.
         rows = (await self.db.execute(statement)).rpartition(" ")[2]

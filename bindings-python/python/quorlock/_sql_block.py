@@ -10,10 +10,10 @@ from ._sql_adapters import Adapter, error_code
 
 
 class SqlBlock:
-    """A block whose claim has set `savepoint`, in a transaction that ends with `stack`."""
+    """A block in a transaction that has claimed, and that ends with `stack`."""
 
-    def __init__(self, adapter: Adapter, savepoint: _quorlock.SqlBlock, stack: AsyncExitStack) -> None:
-        self._adapter, self._savepoint, self._stack = adapter, savepoint, stack
+    def __init__(self, adapter: Adapter, checks: _quorlock.SqlBlock, stack: AsyncExitStack) -> None:
+        self._adapter, self._checks, self._stack = adapter, checks, stack
         self._is_checked = self._is_committing = False
         self.outcome: Literal["committed", "rolled back", "unknown"] = "unknown"
         adapter.observe_commit(self, stack)
@@ -26,7 +26,7 @@ class SqlBlock:
             await self._stack.__aexit__(None if error is None else type(error), error, None if error is None else error.__traceback__)
         except BaseException as failure:
             if is_still_open and self._is_committing and self.outcome == "unknown" and not self._adapter.has_commit_hooks():
-                self.outcome = self._savepoint.outcome_of_failed_commit(self._code(failure))
+                self.outcome = self._checks.outcome_of_failed_commit(self._code(failure))
             raise
         if is_still_open and self._is_committing and self._adapter.commits:
             self.committed()
@@ -50,7 +50,7 @@ class SqlBlock:
             return
         self._is_checked = True
         try:
-            await self._adapter.run(self._savepoint.before_commit())
+            await self._confirm(self._checks.before_commit())
         except BaseException as failure:
             if (ended := self._as_ended(failure)) is not None:
                 raise ended from None
@@ -69,16 +69,25 @@ class SqlBlock:
         """Find out whether the rollback will undo the whole block. A connection that is broken has not committed either."""
         self._is_checked = True
         try:
-            await self._adapter.run(self._savepoint.before_rollback())
+            try:
+                await self._confirm(self._checks.before_rollback())
+            except Exception as failure:
+                if not (fallback := self._checks.rollback_fallback(self._code(failure))):
+                    raise
+                await self._confirm(*fallback)
         except Exception as failure:
             if self._as_ended(failure) is not None:
-                self.outcome = self._savepoint.outcome_after_end(self._code(error))
+                self.outcome = self._checks.outcome_after_end(self._code(error))
                 return
         self.outcome = "rolled back"
 
+    async def _confirm(self, *statements: str) -> None:
+        results = [await self._adapter.run_check(statement) for statement in statements]
+        self._checks.confirm(results[-1].first_column)
+
     def _as_ended(self, failure: BaseException) -> InvalidArgumentError | None:
         """Return our error if a check has failed because the transaction has ended. Otherwise the driver's error says more."""
-        error = self._savepoint.failed(self._code(failure), str(failure))
+        error = self._checks.failed(self._code(failure), str(failure)) or failure
         return error if isinstance(error, InvalidArgumentError) else None
 
     def _code(self, error: BaseException | None) -> str:

@@ -26,15 +26,13 @@ class Django(DbApi):
     def __init__(self, db: Any) -> None:
         super().__init__(db, db.vendor, "%s")
 
-    async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
-        if not (self.db.needs_rollback and statement.startswith("ROLLBACK")):
-            return await super().run(statement, parameters)
+    async def run_check(self, statement: str) -> Result:
         # Django refuses every statement in a transaction that it has marked for rollback.
-        self.db.needs_rollback = False
+        needs_rollback, self.db.needs_rollback = self.db.needs_rollback, False
         try:
-            return await super().run(statement)
+            return await self.run(statement)
         finally:
-            self.db.needs_rollback = True
+            self.db.needs_rollback = needs_rollback
 
     async def in_transaction(self) -> bool:
         return bool(self.db.in_atomic_block or not self.db.get_autocommit())

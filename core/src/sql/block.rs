@@ -1,42 +1,93 @@
 //! Checks that a block of the caller's code ends in the transaction that has claimed, and works out what became of that transaction.
 //!
 //! A commit, a deadlock or MySQL's DDL can end a transaction without the driver's knowledge. A savepoint ends with it, in every dialect.
+//! In PostgreSQL it also starts a subtransaction, which has its own `xmin` and cannot export a snapshot, so an outermost block compares
+//! transaction IDs instead.
 
 use super::dialect::{Dialect, Failure};
 use crate::error::{Error, ErrorKind, Outcome, TransactionOutcome};
 use crate::lease::handle::Lease;
 
-/// The savepoint that spans a block. A [`Claim`](super::Claim) sets it if [`ClaimOptions::block`](super::ClaimOptions::block) is given.
+/// Identifies the transaction of a block. Pass it to the [`Claim`](super::Claim) as [`ClaimOptions::block`](super::ClaimOptions::block).
 ///
-/// Run [`before_commit`](Block::before_commit) or [`before_rollback`](Block::before_rollback) when the block ends. Either fails unless the
-/// transaction is still the one that has claimed. Never commit after such a failure.
+/// Run [`before_commit`](Block::before_commit) or [`before_rollback`](Block::before_rollback) when the block ends. Never commit after
+/// a failure of either.
 #[derive(Debug, Clone, Copy)]
 pub struct Block {
     dialect: Dialect,
-    depth: u32,
+    marker: Marker,
 }
 
+#[derive(Debug, Clone, Copy)]
+enum Marker {
+    /// A savepoint that is named after the block's depth.
+    Savepoint(u32),
+    /// PostgreSQL's transaction ID, once the claim has returned it.
+    TransactionId(Option<i64>),
+}
+
+const CURRENT_TRANSACTION: &str = "SELECT txid_current()";
+
 impl Block {
+    /// Creates a block that a savepoint spans. Its statements fail unless the transaction is still the one that has claimed.
+    ///
     /// `depth` must differ between the blocks that are open in one transaction, because MySQL replaces a savepoint of the same name.
     pub fn new(dialect: Dialect, depth: u32) -> Block {
-        Block { dialect, depth }
+        Block { dialect, marker: Marker::Savepoint(depth) }
     }
 
-    pub(super) fn savepoint(self) -> String {
-        format!("SAVEPOINT quorlock_block_{}", self.depth)
+    /// Creates a block whose end commits or rolls back the whole transaction. In PostgreSQL, it needs no savepoint.
+    ///
+    /// After the claim, continue with [`Claim::block`](super::Claim::block). **Pass the result of each check to
+    /// [`confirms`](Block::confirms),** because the statement also succeeds in another transaction.
+    pub fn outermost(dialect: Dialect) -> Block {
+        match dialect {
+            Dialect::PostgreSql => Block { dialect, marker: Marker::TransactionId(None) },
+            Dialect::MySql | Dialect::Sqlite => Block::new(dialect, 0),
+        }
+    }
+
+    pub(super) fn in_transaction(self, id: i64) -> Block {
+        Block { marker: Marker::TransactionId(Some(id)), ..self }
+    }
+
+    pub(super) fn savepoint(self) -> Option<String> {
+        let Marker::Savepoint(depth) = self.marker else { return None };
+        Some(format!("SAVEPOINT quorlock_block_{depth}"))
     }
 
     /// Returns the statement to run before the commit.
     pub fn before_commit(self) -> String {
-        format!("RELEASE {}", self.savepoint())
+        self.savepoint().map_or(CURRENT_TRANSACTION.into(), |savepoint| format!("RELEASE {savepoint}"))
     }
 
     /// Returns the statement to run before a rollback. If the transaction has ended, the block may have committed.
     pub fn before_rollback(self) -> String {
-        format!("ROLLBACK TO {}", self.savepoint())
+        self.savepoint().map_or(CURRENT_TRANSACTION.into(), |savepoint| format!("ROLLBACK TO {savepoint}"))
     }
 
-    /// Interprets the failure of either statement. The arguments are those of [`Claim::failed`](super::Claim::failed).
+    /// Returns the statements that replace [`before_rollback`](Block::before_rollback) after it has failed with the database's error
+    /// `code`, if any. The result of the last one is that of the check.
+    pub fn rollback_fallback(self, code: &str) -> Vec<String> {
+        match (self.marker, self.dialect.classify(code, "")) {
+            // An aborted transaction answers no query. Chaining leaves the driver an open transaction to roll back.
+            (Marker::TransactionId(Some(id)), Some(Failure::Aborted)) => {
+                vec!["ROLLBACK AND CHAIN".into(), format!("SELECT {id} AS id WHERE txid_status({id}) = 'aborted'")]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns whether a check that has succeeded confirms the transaction. `values` has the first column of each row that it returned.
+    /// If not, the transaction has [ended](Block::ended).
+    pub fn confirms(self, values: &[i64]) -> bool {
+        match self.marker {
+            Marker::Savepoint(_) => true,
+            Marker::TransactionId(id) => id.is_some_and(|id| values == [id]),
+        }
+    }
+
+    /// Interprets the failure of a check. The arguments are those of [`Claim::failed`](super::Claim::failed).
     ///
     /// Returns [`Invalid`](crate::ErrorKind::Invalid) if the transaction has ended, [`Refused`](crate::ErrorKind::Refused) if PostgreSQL has
     /// aborted it, and otherwise `None`.

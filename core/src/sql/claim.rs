@@ -30,8 +30,8 @@ pub struct ClaimOptions {
     /// Makes the statements constant, so that a driver can prepare them once. Their values are then in [`Claim::parameters`]. By default,
     /// each statement is complete SQL.
     pub placeholders: Option<Placeholders>,
-    /// Sets this block's savepoint, with which you can confirm before the commit that the transaction has not ended. MySQL cannot prepare
-    /// that statement, so send those without parameters as text.
+    /// Begins this block, with which you can confirm before the commit that the transaction has not ended. MySQL cannot prepare its
+    /// savepoint, so send the statements without parameters as text.
     pub block: Option<Block>,
 }
 
@@ -59,7 +59,7 @@ impl ClaimOptions {
 /// # Errors
 /// - [`Invalid`](crate::ErrorKind::Invalid): the lease is a read lock or a semaphore permit, or its TTL is above 24 h.
 pub fn claim_statement(lease: &Lease, dialect: Dialect) -> Result<String> {
-    Ok(statements::raise(Values::new(dialect, None), &rows::ids(lease)?, lease.fence(), None, None).sql)
+    Ok(statements::raise(Values::new(dialect, None), &rows::ids(lease)?, lease.fence(), None, None, false).sql)
 }
 
 /// How to interpret a statement's result.
@@ -73,6 +73,7 @@ enum Step {
     SnapshotVersions,
     CurrentVersions,
     Fences,
+    FenceAndTransactionId,
     /// Returns the tokens after MySQL has rejected ours.
     NewerFences,
     /// Sets a savepoint in MySQL, which the next statement finds only in a transaction.
@@ -95,6 +96,7 @@ pub struct Claim {
     fence: u64,
     steps: VecDeque<(Step, Statement)>,
     snapshot: Vec<i64>,
+    block: Option<Block>,
     error: Option<Error>,
 }
 
@@ -111,24 +113,25 @@ impl Claim {
         let mut steps = VecDeque::new();
         let mut add = |step, statement: Statement| steps.push_back((step, statement));
         let checks_transaction = !options.first_statement || options.block.is_some();
+        let savepoint = options.block.and_then(Block::savepoint);
 
         // The database confirms that a transaction is open before anything is written. These statements take no snapshot.
-        match (dialect, options.block) {
-            (Dialect::PostgreSql, block) => {
+        match (dialect, savepoint.as_deref()) {
+            (Dialect::PostgreSql, savepoint) => {
                 // Outside a transaction, SAVEPOINT and LOCK TABLE fail, but not the one that is inside `lock_table`.
-                if let Some(block) = block {
-                    add(Step::Execute, block.savepoint().into());
+                if let Some(savepoint) = savepoint {
+                    add(Step::Execute, savepoint.into());
                 }
                 if let Some(wait) = options.wait {
                     add(Step::Execute, statements::lock_table(wait).into());
                 }
-                if checks_transaction && block.is_none() {
+                if checks_transaction && savepoint.is_none() {
                     add(Step::Execute, "LOCK TABLE quorlock_fences IN ROW EXCLUSIVE MODE".into());
                 }
             }
-            (Dialect::MySql, Some(block)) => {
-                add(Step::Execute, block.savepoint().into());
-                add(Step::Execute, block.before_rollback().into());
+            (Dialect::MySql, Some(savepoint)) => {
+                add(Step::Execute, savepoint.into());
+                add(Step::Execute, format!("ROLLBACK TO {savepoint}").into());
             }
             (Dialect::MySql, None) if checks_transaction => add(Step::Savepoint, "SAVEPOINT quorlock_claim".into()),
             (Dialect::MySql | Dialect::Sqlite, _) => {}
@@ -150,8 +153,8 @@ impl Claim {
         if dialect == Dialect::Sqlite && checks_transaction {
             add(Step::Execute, statements::empty_write().into());
             add(Step::MustFail(Some("ROLLBACK")), "BEGIN".into());
-            if let Some(block) = options.block {
-                add(Step::Execute, block.savepoint().into());
+            if let Some(savepoint) = savepoint.as_deref() {
+                add(Step::Execute, savepoint.into());
             }
         }
         if dialect == Dialect::MySql && !options.first_statement {
@@ -160,9 +163,19 @@ impl Claim {
             add(Step::SnapshotVersions, statements::read(values.clone(), "claimed_at", &ids, ""));
             add(Step::CurrentVersions, statements::read(values.clone(), "claimed_at", &ids, "FOR UPDATE"));
         }
-        let raise = statements::raise(values.clone(), &ids, fence, options.wait, options.idle_timeout);
-        add(if dialect == Dialect::MySql { Step::Execute } else { Step::Fences }, raise);
-        Ok(Claim { values, ids, fence, steps, snapshot: Vec::new(), error: None })
+        let needs_id = options.block.is_some() && savepoint.is_none();
+        let step = match dialect {
+            _ if needs_id => Step::FenceAndTransactionId,
+            Dialect::MySql => Step::Execute,
+            Dialect::PostgreSql | Dialect::Sqlite => Step::Fences,
+        };
+        add(step, statements::raise(values.clone(), &ids, fence, options.wait, options.idle_timeout, needs_id));
+        Ok(Claim { values, ids, fence, steps, snapshot: Vec::new(), block: options.block, error: None })
+    }
+
+    /// Returns [`ClaimOptions::block`], bound to the transaction that has claimed. Call it after [`finish`](Claim::finish).
+    pub fn block(&self) -> Option<Block> {
+        self.block
     }
 
     /// Returns the statement to run now, or `None` if it is time to call [`finish`](Claim::finish).
@@ -178,6 +191,13 @@ impl Claim {
     /// Reports that the statement succeeded. `values` has the first column of each row that it returned.
     pub fn succeeded(&mut self, values: &[i64]) {
         let Some((step, _)) = self.steps.pop_front() else { return };
+        let (step, values) = match (step, values) {
+            (Step::FenceAndTransactionId, &[_, id]) => {
+                self.block = self.block.map(|block| block.in_transaction(id));
+                (Step::Fences, &values[..1])
+            }
+            other => other,
+        };
         match (step, values.iter().max().and_then(|&max| u64::try_from(max).ok())) {
             (Step::Execute | Step::CleanUp, _) => {}
             (Step::SaveTimeout(assign), Some(saved)) => {

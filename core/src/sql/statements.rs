@@ -86,13 +86,14 @@ fn new_rows(values: &mut Values, ids: &[String], fence: u64) -> String {
     join(ids, ", ", |id| format!("({}, {}, {now})", values.text(id), values.integer(fence)))
 }
 
-/// Raises the rows to `fence`. Only PostgreSQL can apply the timeouts within the statement.
+/// Raises the rows to `fence`. Only PostgreSQL can apply the timeouts within the statement, and return the transaction's ID as a second row.
 pub(super) fn raise(
     mut values: Values,
     ids: &[String],
     fence: u64,
     wait: Option<Duration>,
     idle_timeout: Option<Duration>,
+    with_transaction_id: bool,
 ) -> Statement {
     let now = now(values.dialect);
     let on_conflict = |max| {
@@ -109,11 +110,12 @@ pub(super) fn raise(
             let wait = wait.map_or("COALESCE(NULLIF(timeout, '0'), '10s')".into(), &mut millis);
             let idle = idle_timeout
                 .map(|idle| format!(", set_config('idle_in_transaction_session_timeout', {}, true)", millis(idle)));
+            let result = if with_transaction_id { "unnest(ARRAY[max(fence), txid_current()])" } else { "max(fence)" };
             format!(
                 "WITH saved AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout), \
                  claimed AS ({INSERT} SELECT unnest(ARRAY[{ids}]), {fence}, {now} FROM saved \
                  WHERE set_config('lock_timeout', {wait}, true) IS NOT NULL {on_conflict}) \
-                 SELECT max(fence) AS fence, set_config('lock_timeout', (SELECT timeout FROM saved), true) AS restored{idle} FROM claimed",
+                 SELECT {result} AS fence, set_config('lock_timeout', (SELECT timeout FROM saved), true) AS restored{idle} FROM claimed",
                 on_conflict = on_conflict("GREATEST"),
                 idle = idle.unwrap_or_default(),
             )

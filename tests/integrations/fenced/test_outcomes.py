@@ -13,7 +13,7 @@ from quorlock import LockLostError, StaleFenceError
 from quorlock.sql import claim_fence, fenced_transaction
 
 from .bank import balance, deposit, run
-from .matrix import on_databases
+from .matrix import case, on_databases
 
 
 def lose(locks, lease):
@@ -138,3 +138,16 @@ def test_a_deadlock_commits_nothing_in_autocommit_mode(is_caught, connect, other
     waiting.result()
     assert raised.value.transaction_outcome == ("unknown" if is_caught else "rolled back")
     assert run(other, "SELECT max(balance) FROM account") == [0] and db.get_autocommit()
+
+
+@pytest.mark.parametrize(("database", "driver"), [case("postgresql", driver) for driver in ("psycopg", "psycopg2", "pg8000")])
+@pytest.mark.parametrize("autocommit", [False, True])
+def test_a_database_error_does_not_hide_an_earlier_commit(driver, autocommit, connect, other, leases):
+    db = connect(driver=driver, autocommit=autocommit)
+    for statement, outcome, committed in [("SAVEPOINT mine", "rolled back", 0), ("COMMIT", "unknown", 1), ("COMMIT AND CHAIN", "unknown", 2)]:
+        with pytest.raises(Exception, match="division by zero") as raised, fenced_transaction(db, leases[1]):
+            deposit(db)
+            run(db, statement)
+            run(db, "SELECT 1 / 0")
+        assert (raised.value.transaction_outcome, balance(other)) == (outcome, committed)
+        assert run(other, "SELECT pid FROM pg_stat_activity WHERE datname = 'bank' AND state LIKE 'idle in%'") == []

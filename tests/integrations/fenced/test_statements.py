@@ -61,7 +61,7 @@ def test_claims_do_not_evict_asyncpgs_statement_cache(database_url, locks):
         return prepared
 
     prepared = asyncio.run(main())
-    assert "SELECT balance FROM account" in prepared and len(prepared) == 3
+    assert "SELECT balance FROM account" in prepared and len(prepared) == 4
 
 
 @on_databases("postgresql")
