@@ -76,6 +76,10 @@ const postgresqlPool = (pool) => ({
   },
 })
 
+// Only a function overrides the connection's own `typeCast`, which is meant for the program's rows.
+/** @type {(field: unknown, next: () => unknown) => unknown} */
+const defaultCast = (_, next) => next()
+
 /** @type {(connection: any, handle: any) => Adapter} */
 function mysql(connection, handle) {
   let autocommits = false
@@ -91,8 +95,8 @@ function mysql(connection, handle) {
   return {
     dialect: 'mysql',
     handle,
-    placeholders: '?',
-    query: (sql, values) => (values?.length ? connection.execute({ sql, nestTables: false }, values) : connection.query({ sql, nestTables: false })),
+    placeholders: undefined,
+    query: (sql) => connection.query({ sql, nestTables: false, typeCast: defaultCast }),
     count: async (sql) => (await connection.query(sql))[0].affectedRows,
     hasStarted: async () => (await probe()) === undefined,
     async begin() {
@@ -109,7 +113,7 @@ function mysql(connection, handle) {
 /** @type {(pool: any, withCallbacks: boolean) => Pool} */
 const mysqlPool = (pool, withCallbacks) => ({
   dialect: 'mysql',
-  placeholders: '?',
+  placeholders: undefined,
   async connect() {
     const connection = await pool.getConnection()
     const release = (/** @type {boolean} */ broken) => (broken ? connection.destroy() : connection.release())

@@ -76,7 +76,7 @@ test('pg: a commit that fails has rolled back only if the database says so', asy
   }
 })
 
-test('mysql2: claims reuse their prepared statements, which lock only their own rows', async (t) => {
+test('mysql2: claims prepare nothing, and lock only their own rows', async (t) => {
   const open = closing(() => require('mysql2/promise').createConnection(servers.mariadb.url))
   const connections = [await open(t), await open(t)]
   const { client } = await setUp(t, connections[0])
@@ -86,8 +86,21 @@ test('mysql2: claims reuse their prepared statements, which lock only their own 
     }
     for (const db of connections) await db.commit()
   }
-  assert.equal((await run(connections[0], "SHOW SESSION STATUS LIKE 'Com_stmt_prepare'"))[0].Value, '4')
+  assert.equal((await run(connections[0], "SHOW SESSION STATUS LIKE 'Com_stmt_prepare'"))[0].Value, '0')
 })
+
+for (const [name, typeCast] of Object.entries({
+  'that is off': false,
+  'for text rows': (field, next) => (field.type === 'LONGLONG' ? BigInt(field.string()) : next()),
+  'that wraps values': (_, next) => ({ value: next() }),
+})) {
+  test(`mysql2: claims ignore a typeCast ${name}`, async (t) => {
+    const pool = await closing(() => require('mysql2/promise').createPool({ uri: servers.mariadb.url, typeCast }))(t)
+    const { old, lease } = await setUp(t, pool)
+    await fencedTransaction(pool, lease, { wait: 1_000 }, (tx) => claimFence(tx, lease))
+    assert.equal((await fails(fencedTransaction(pool, old, deposit), 'QUORLOCK_STALE')).currentFence, lease.fence)
+  })
+}
 
 for (const driver of ['mysql2', 'mysql2/promise']) {
   cases(`${driver} connection`, closing(() => require(driver).createConnection(servers.mariadb.url)))
