@@ -23,8 +23,8 @@ const inUse = new WeakSet()
  * @type {(syntax: Syntax, lease: unknown, options: unknown, block?: Block) => (db: Pick<Adapter, 'query'>) => Promise<void>}
  */
 function prepareClaim({ dialect, placeholders }, lease, options, block) {
-  const { Lease, nativeOf } = require('./lease.js')
-  if (!(lease instanceof Lease)) throw invalidSecret('lease', lease, 'must be a lease')
+  const { isLease, nativeOf } = require('./lease.js')
+  if (!isLease(lease)) throw invalidSecret('lease', lease, 'must be a lease')
   const { wait, idleTimeout } = checkOptions(options, { wait: is.number, idleTimeout: is.number })
   const claim = orThrow(native().sqlClaim(nativeOf(lease), dialect, block !== undefined, wait, idleTimeout, placeholders, block?.checks))
   return async (db) => {

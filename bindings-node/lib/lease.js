@@ -4,6 +4,7 @@ const { inspect } = require('node:util')
 const { end, run, watch } = require('./calls.js')
 const { QuorlockError, invalid } = require('./error.js')
 const { explainMissing } = require('./habits.js')
+const addon = require('./native.js')
 const { check, is } = require('./options.js')
 
 // Made out here, so that it keeps nothing but these two: a signal that is watched must not keep its lease.
@@ -15,8 +16,18 @@ function abort(controller, context) {
 const inUse = new Set()
 /** @type {(lease: Lease) => void} */
 let markInUse
-/** @type {(within: unknown) => object | undefined} */
-let nativeOf
+
+// Jest's `resetModules` and development servers load this file again. The copies share the addon, and accept each other's leases.
+const NATIVE = Symbol.for('quorlock.nativeLease')
+
+/** @type {(value: any) => boolean} */
+const isLease = (value) => value?.[NATIVE] instanceof addon.Lease
+
+/** @type {(within: any) => object | undefined} */
+function nativeOf(within) {
+  if (within === undefined || isLease(within)) return within?.[NATIVE]
+  throw invalid('within', within, 'must be a lease')
+}
 
 // A lock that is held. Documented in ../index.d.ts.
 class Lease {
@@ -40,11 +51,10 @@ class Lease {
       inUse.add(lease)
       lease.#native.markInUse()
     }
-    nativeOf = (within) => {
-      if (within === undefined) return undefined
-      if (within instanceof Lease && #native in within) return within.#native
-      throw invalid('within', within, 'must be a lease')
-    }
+  }
+
+  get [NATIVE]() {
+    return #native in this ? this.#native : undefined
   }
 
   get name() {
@@ -130,4 +140,4 @@ async function dispose() {
 
 explainMissing(Lease, { unlock: 'use release()' })
 
-module.exports = { Lease, markInUse, nativeOf }
+module.exports = { Lease, isLease, markInUse, nativeOf }

@@ -131,3 +131,21 @@ def test_test_runners_find_no_open_handles_or_threads(page, start, tmp_path):
     (tmp_path / "faked.test.js").write_text("jest.useFakeTimers();\n" + (tmp_path / "orders.test.js").read_text())
     output = repr(start(*by_jest).exits())
     assert "2 passed" in output and "open handle" not in output, output
+
+
+def test_a_lease_works_across_jests_module_resets(start, tmp_path, page):
+    _, by_jest = page("test-runners")
+    (tmp_path / "package.json").write_text('{"jest": {"resetModules": true}}')
+    (tmp_path / "orders.test.js").write_text("""
+        const load = () => ({ ...require('quorlock'), ...require('quorlock/sql') })
+        const early = load()
+        test('any copy accepts the lease of any other', async () => {
+          const copies = [early, load()]
+          expect(copies[1].Client).not.toBe(early.Client)
+          for (const [{ Client }, { claimFence }] of copies.flatMap((one) => copies.map((other) => [one, other]))) {
+            const locks = new Client('memory://orders')
+            await locks.withLock('a', (lease) => claimFence({ dialect: 'postgresql', query: () => [{ fence: lease.fence }] }, lease))
+            await locks.close()
+          }
+        }, 60_000)""")
+    assert "1 passed" in repr(start(*by_jest).exits())
