@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, ExitStack, suppress
 
 import pytest
 
-from quorlock import AsyncClient, LockLostError
+from quorlock import AsyncClient, DeadlockError, LockLostError
 
 
 class Wrapper:
@@ -246,3 +246,34 @@ def test_async_with_and_direct_calls_in_one_function_end_their_own_blocks(url):
                 assert (managed.held, direct.held) == (True, False)
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("kind", ["lock", "election", "campaign", "run_once", "scheduled"])
+def test_an_eager_task_is_not_in_the_block_of_its_creator(url, kind):
+    async def main():
+        # Python 3.11 has only ordinary tasks.
+        asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", None))
+        async with AsyncClient(url, wait=30) as client:
+
+            async def under(body):
+                if kind in ("lock", "campaign"):
+                    async with client.lock("a") if kind == "lock" else client.election("a").campaign() as lease:
+                        return await body(lease)
+                job = {"election": client.election("a"), "run_once": client.run_once("a", keep=0), "scheduled": client.scheduled("a", every=60).again()}
+                return await job[kind].run(body)
+
+            async def follow_up(_):
+                order.append("follow-up")
+
+            async def first(_):
+                group.create_task(under(follow_up))
+                with pytest.raises(DeadlockError):
+                    await under(follow_up)
+                order.append("first")
+
+            async with asyncio.TaskGroup() as group:
+                await under(first)
+
+    order = []
+    asyncio.run(main())
+    assert order == ["first", "follow-up"]

@@ -37,7 +37,7 @@ class AsyncElection(BaseElection):
             ClosedError: The client is closed.
         """
         _events.ensure_listening()
-        lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.campaign(_blocks.around()))))
+        lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.campaign(await _blocks.around_task()))))
         lease._native.kept = True
         return lease
 
@@ -64,7 +64,7 @@ class AsyncElection(BaseElection):
         _events.ensure_listening()
         while True:
             told: BaseException | None = None
-            lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.next_term(_blocks.around()))))
+            lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.next_term(await _blocks.around_task()))))
             try:
                 async with lease:
                     try:

@@ -23,7 +23,7 @@ async def acquire_lease(lock: _quorlock.Lock, reentrant: bool | None) -> "AsyncL
     if reentrant is not False and reentrant is not None:
         check_reentrant(reentrant)
         native = _reentrant.reenter(lock, waits=True)
-    lease = AsyncLease(await _observer.awaited(lock.name, run(lock.acquire(_blocks.around()))) if native is None else native)
+    lease = AsyncLease(await _observer.awaited(lock.name, run(lock.acquire(await _blocks.around_task()))) if native is None else native)
     if reentrant:
         _reentrant.own(lease)
     return lease

@@ -46,7 +46,7 @@ class AsyncRunOnce(BaseRunOnce):
         check_body(body, asynchronous=True)
         _events.ensure_listening()
         try:
-            begun = await _observer.awaited(self._native.name, run(self._native.begin(_blocks.around())))
+            begun = await _observer.awaited(self._native.name, run(self._native.begin(await _blocks.around_task())))
         except LockBusyError as error:
             return self._skipped(error)
         if not isinstance(begun, _quorlock.Lease):

@@ -61,7 +61,7 @@ class AsyncScheduledJob(BaseScheduledJob):
         """Run the job like `run`, and also report its tick, and whether it ran or why it was skipped."""
         check_body(body, asynchronous=True)
         _events.ensure_listening()
-        begun = await _observer.awaited(self.name, _loop.run(self._native.begin(_blocks.around())))
+        begun = await _observer.awaited(self.name, _loop.run(self._native.begin(await _blocks.around_task())))
         if not isinstance(begun, _quorlock.JobRun):
             return skipped(begun)
         async with AsyncLease(begun.lease) as lease:
@@ -94,7 +94,7 @@ class AsyncScheduledJob(BaseScheduledJob):
             ClosedError: The client is closed.
         """
         _events.ensure_listening()
-        await _observer.awaited(self.name, _loop.run(self._native.forget(_blocks.around())))
+        await _observer.awaited(self.name, _loop.run(self._native.forget(await _blocks.around_task())))
 
     def __call__(self, function: Callable[P, Coroutine[Any, Any, R]]) -> AsyncScheduledFunction[P, R]:
         """Decorate a function so that each call goes through this job's `run`. It can get its run from `current_run`."""

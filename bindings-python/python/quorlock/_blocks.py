@@ -19,6 +19,7 @@ from threading import get_ident
 from types import CodeType, FrameType
 from typing import TYPE_CHECKING
 
+from ._lazy_asyncio import asyncio
 from ._thread_context import inherited
 
 if TYPE_CHECKING:
@@ -111,6 +112,15 @@ def around(only: FrameType | None = None) -> list[int]:
     for entry in _held.get():
         if (lease := entry[0]()) is not None and lease._native.held and (entry[1] == get_ident() or _is_passed_on(entry)):
             return [*found, SOME_BLOCK]
+    return found
+
+
+async def around_task() -> list[int]:
+    """Like `around`, for a task. An eager task runs on the stack of its creator until it first suspends, but is not in its blocks."""
+    found = around()
+    if sys.version_info >= (3, 12) and found and found[0] != SOME_BLOCK:
+        await asyncio.sleep(0)
+        return around()
     return found
 
 
