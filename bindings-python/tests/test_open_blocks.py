@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, ExitStack, suppress
 
 import pytest
 
-from quorlock import AsyncClient, DeadlockError, LockLostError
+from quorlock import AsyncClient, DeadlockError, LockBusyError, LockLostError
 
 
 class Wrapper:
@@ -277,3 +277,26 @@ def test_an_eager_task_is_not_in_the_block_of_its_creator(url, kind):
     order = []
     asyncio.run(main())
     assert order == ["first", "follow-up"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_busy_mentions_the_leases_that_are_kept_after_a_direct_exit(client, url, is_async):
+    async def main():
+        async with AsyncClient(url) as async_client:
+            permits = (async_client if is_async else client).semaphore("a", 2, wait=0)
+
+            async def before_request():
+                return await permits.__aenter__() if is_async else permits.__enter__()
+
+            async def after_request():
+                return await permits.__aexit__(None, None, None) if is_async else permits.__exit__(None, None, None)
+
+            await before_request()
+            await before_request()
+            for is_kept in (False, True):
+                with pytest.raises(LockBusyError) as busy:
+                    await before_request()
+                assert ("keeps 1 of its leases" in str(getattr(busy.value, "__notes__", ""))) == is_kept
+                await after_request()
+
+    asyncio.run(main())

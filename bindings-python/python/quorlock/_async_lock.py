@@ -8,7 +8,7 @@ from typing import Any, Never, Self
 from . import _blocks, _events, _habits, _observer, _quorlock, _reentrant
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
-from ._errors import QuorlockError
+from ._errors import LockBusyError, QuorlockError
 from ._info import Holder, holder
 from ._lazy_asyncio import asyncio
 from ._loop import run
@@ -92,7 +92,11 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
     async def __aenter__(self) -> "AsyncLease":
         task = asyncio.current_task()
         block = _blocks.Block(sys._getframe(1), task)
-        lease = await acquire_lease(self._native, self._reentrant)
+        try:
+            lease = await acquire_lease(self._native, self._reentrant)
+        except LockBusyError as error:
+            self._leases.explain(error)
+            raise
         lease._begin_block(block)
         self._leases[block.number] = lease, task, origin(sys._getframe(1))
         return lease._enter(sys._getframe(1), task)

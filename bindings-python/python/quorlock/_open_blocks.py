@@ -24,6 +24,7 @@ Origin: TypeAlias = weakref.ref[object] | tuple[int, CodeType, int] | None
 """An ExitStack's callbacks, or the id, code and position of a frame."""
 
 _FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
+_ADVICE = "use `with`, ExitStack.enter_context, or acquire() and release() instead of calling __exit__"
 _logger = logging.getLogger("quorlock")
 
 
@@ -124,6 +125,11 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
         entry = self.pop(numbers[0], None) if len(numbers) == 1 and self._unidentified is None else None
         return None if entry is None else entry[0]
 
+    def explain(self, busy: QuorlockError) -> None:
+        """Add a note if the lock may be busy because of blocks that have already ended."""
+        if self._unidentified is not None and (count := len(self._unidentified[1])):
+            busy.add_note(f"This lock object keeps {count} of its leases until its other blocks end, because it cannot tell which have ended: {_ADVICE}")
+
     def end(self, caller: FrameType | None, owner: object) -> Exit[L]:
         """End the block that `caller` exits, on the thread or task `owner`."""
         blocks = self.copy()
@@ -152,11 +158,7 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
         if lease in ended:
             return Exit(lease, [each for each in ended if each is not lease])
         if is_first:
-            _logger.warning(
-                "cannot tell which block of %r has ended, so its lease is kept until the others end: "
-                "use `with`, ExitStack.enter_context, or acquire() and release() instead of calling __exit__",
-                lease.name,
-            )
+            _logger.warning("cannot tell which block of %r has ended, so its lease is kept until the others end: %s", lease.name, _ADVICE)
         return Exit(None, ended, lease if lease.lost else None)
 
     def _pop_ended(self) -> list[L]:

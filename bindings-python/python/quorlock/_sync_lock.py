@@ -8,7 +8,7 @@ from typing import Never, Self
 from . import _blocked_loop, _blocks, _events, _greenlets, _habits, _observer, _quorlock, _reentrant
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
-from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
+from ._errors import LockBusyError, QuorlockError, UnavailableError, attach, stands_for_loss
 from ._info import Holder, holder
 from ._lazy_asyncio import asyncio
 from ._open_blocks import origin
@@ -78,7 +78,11 @@ class Lock(BaseLock[int, "Lease"]):
         block = _blocks.Block(sys._getframe(1))
         owner = _greenlets.current()
         source = origin(sys._getframe(1))
-        lease = acquire_lease(self._native, self._reentrant)
+        try:
+            lease = acquire_lease(self._native, self._reentrant)
+        except LockBusyError as error:
+            self._leases.explain(error)
+            raise
         lease._begin_block(block)
         enter_block(lease)
         # Python looks for Ctrl-C at calls only: from here to the block it cannot strike.
