@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import random
 
 import anyio
 import pytest
@@ -17,6 +18,7 @@ HANG_LIMIT = 30
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
 def run(request, url, monkeypatch):
     monkeypatch.setattr(_cancellation, "_GRACE", 0.004)
+    monkeypatch.setattr(_cancellation, "_WAIT_FOR_GRACE", 0.004)
     monkeypatch.setattr(_cancellation, "INTERVAL", 0.002)
 
     async def main(body):
@@ -33,6 +35,12 @@ def run(request, url, monkeypatch):
         yield lambda body: runner.run(main(body))
 
 
+@pytest.fixture
+def endless_grace(run, monkeypatch):
+    """Only a cancellation that `wait_for` swallows is repeated before the test times out."""
+    monkeypatch.setattr(_cancellation, "_GRACE", 2 * HANG_LIMIT)
+
+
 async def lose(client, lease):
     await client.break_lock(lease.name)
     with pytest.raises(LockLostError):
@@ -45,7 +53,7 @@ async def forever():
 
 async def several_checks():
     for _ in range(8):
-        await asyncio.sleep(_cancellation._GRACE)
+        await asyncio.sleep(_cancellation._WAIT_FOR_GRACE)
 
 
 async def start(client, work):
@@ -260,6 +268,62 @@ def test_a_cancellation_from_outside_wins_before_and_after_the_loss(run, way):
         proceed.set()
         await asyncio.wait([task])
         assert task.cancelled()
+
+    run(body)
+
+
+@pytest.mark.parametrize("way", [directly, in_a_task, in_gather, in_wait_for, in_a_task_group, in_a_task_that_the_clean_up_stops])
+@pytest.mark.parametrize("wait", [directly, in_wait_for])
+def test_a_finally_behind_an_except_clause_gets_the_grace_period(run, endless_grace, way, wait):
+    async def body(client):
+        cleaned = asyncio.Event()
+
+        async def work():
+            try:
+                await wait(forever)
+            except asyncio.CancelledError:
+                pass
+            finally:
+                await several_checks()
+                await in_wait_for(several_checks)
+                cleaned.set()
+
+        await ends_as_lost(client, lambda: way(work))
+        await cleaned.wait()
+
+    run(body)
+
+
+async def busy_with_wait_for():
+    while True:
+        await asyncio.wait_for(asyncio.sleep(0), 600)
+        # A fixed rhythm could make it swallow either every cancellation or none.
+        for _ in range(random.randrange(2)):
+            await asyncio.sleep(0)
+
+
+async def beside_a_busy_parent(work):
+    async with asyncio.TaskGroup() as group:
+        # In each turn of the event loop, the child runs right after its parent.
+        asyncio.get_running_loop().call_later(0, group.create_task, work())
+        while True:
+            await asyncio.sleep(0)
+
+
+@pytest.mark.parametrize("way", [*WAYS[:8], in_a_task_that_the_clean_up_only_cancels, beside_a_busy_parent])
+def test_a_cancellation_that_wait_for_swallows_is_repeated_promptly(run, endless_grace, way):
+    async def body(client):
+        ended = asyncio.Semaphore(0)
+
+        async def work():
+            try:
+                await busy_with_wait_for()
+            finally:
+                ended.release()
+
+        for _ in range(10):
+            await ends_as_lost(client, lambda: way(work))
+            await ended.acquire()
 
     run(body)
 
@@ -740,7 +804,7 @@ def test_a_block_that_does_not_end_is_logged(run, monkeypatch, caplog):
 
 
 @pytest.mark.parametrize("way", [directly, in_a_task_group, after_a_failed_task_group])
-def test_a_leader_that_uses_redis_py_campaigns_again_after_each_loss(run, url, way):
+def test_a_leader_that_uses_redis_py_campaigns_again_after_each_loss(run, endless_grace, url, way):
     async def body(client):
         terms, fences = asyncio.Queue(), []
 

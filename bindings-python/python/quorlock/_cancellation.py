@@ -3,9 +3,13 @@
 One `Task.cancel` is not enough, because a library can swallow it, as `asyncio.wait_for` does on Python 3.11. A task is cleaning up, and is
 left alone, for as long as it has handled a cancellation without a break since ours. So a handler that began before the loss is not spared,
 and neither is one that begins after the task has gone back to work.
+
+Code that follows the program's own `except CancelledError` may be either work or clean-up, so it gets a longer grace period.
 """
 
+import functools
 import logging
+import math
 import weakref
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -16,13 +20,15 @@ from ._errors import LockLostError
 from ._lazy_asyncio import asyncio
 
 _MESSAGE = "the quorlock lease was lost"
-# Seconds until a cancellation is first repeated. With the default TTL and drift, an expired lease's lock stays taken for 0.3 s.
-_GRACE = 0.25
+# Seconds until a cancellation is first repeated.
+_GRACE = 5.0
+# The same if `wait_for` has swallowed it. With the default TTL and drift, an expired lease's lock stays taken for 0.3 s.
+_WAIT_FOR_GRACE = 0.25
 # Seconds between checks. A busy loop can swallow most cancellations, so they must follow each other quickly.
 INTERVAL = 0.02
 # A task that returns to its work from this many handlers is a retry loop, which only a cancellation in the handler ends.
 _MAX_RETRIES = 3
-# A block that still runs after this many seconds is logged, and checked less often.
+# A block that still runs after this many seconds is logged. As long after its grace period, it is checked less often.
 _OVERDUE = 5.0
 _OVERDUE_INTERVAL = 0.25
 
@@ -92,9 +98,11 @@ class Cancellation:
         self._requests = 0
         self._baseline = cancelling
         self._group: asyncio.TaskGroup | None = None
-        # The tasks to cancel, and when the grace period ends for all of them.
+        # The tasks to cancel, and when the grace period began for all of them.
         self._targets = {task}
-        self._repeat_at = 0.0
+        self._cancelled_at = -math.inf
+        # The tasks that have not seen their latest cancellation, because `wait_for` has swallowed it.
+        self._unaware: set[asyncio.Task[Any]] = set()
         # The tasks that the block waited for when it was cancelled, with their counts of cancellations.
         self._awaited: dict[asyncio.Task[Any], int] = {}
         # The exceptions that were being handled when we cancelled, by id.
@@ -130,7 +138,7 @@ class Cancellation:
         for task in [*self._targets]:
             if task is not self._task:
                 _children.add(task)
-                if now >= self._repeat_at and not self._is_cleaning_up(task):
+                if self._is_due(task) and not self._is_cleaning_up(task):
                     self._cancel(task)
             self._follow(_tasks.awaited_tasks(task))
         if self._overdue_at is not None and now >= self._overdue_at:
@@ -138,12 +146,16 @@ class Cancellation:
             _logger.warning(
                 "a block still runs %g s after its lease on %r was lost: it ignores CancelledError, or its clean-up is slow", _OVERDUE, self._names[0]
             )
-        self._loop.call_later(_OVERDUE_INTERVAL if self._overdue_at is None else INTERVAL, self.check)
+        is_stuck = self._overdue_at is None and now >= self._cancelled_at + _GRACE + _OVERDUE
+        self._loop.call_later(_OVERDUE_INTERVAL if is_stuck else INTERVAL, self.check)
+
+    def _is_due(self, task: "asyncio.Task[Any]") -> bool:
+        return self._loop.time() >= self._cancelled_at + (_WAIT_FOR_GRACE if task in self._unaware else _GRACE)
 
     def cancel_block(self) -> None:
         """Cancel the block's own task if that is due."""
         task, now = self._task, self._loop.time()
-        if task not in self._targets or now < self._repeat_at or not any(block.is_running() for block in self.blocks):
+        if task not in self._targets or not self._is_due(task) or not any(block.is_running() for block in self.blocks):
             return
         is_first = self._requests == 0
         others = task.cancelling() - self._requests
@@ -156,7 +168,7 @@ class Cancellation:
         descendants = _tasks.descendants(task)
         self._awaited = {each: each.cancelling() for each in descendants}
         if is_first:
-            self._repeat_at = now + _GRACE
+            self._cancelled_at = now
             self._earlier = {id(error): error for each in (task, *descendants) for error in _history(_tasks.handled_exceptions(each), None)}
         self._requests += 1
         self._cancel(task)
@@ -165,26 +177,46 @@ class Cancellation:
 
     def _cancel(self, task: "asyncio.Task[Any]") -> None:
         self._earlier.update((id(error), error) for handler, error in self._exceptions(task) if handler is not None)
-        self._resumed.difference_update(_tasks.reached_by_cancel(task))
+        reached = _tasks.reached_by_cancel(task)
+        self._resumed.difference_update(reached)
+        self._unaware.difference_update(reached)
         task.cancel(_MESSAGE)
+        self._watch_wait_for(task)
 
-    def _follow(self, tasks: "Iterable[asyncio.Task[Any]]") -> None:
+    def _watch_wait_for(self, cancelled: "asyncio.Task[Any]") -> None:
+        """Find out whether `wait_for` swallows the cancellation that is on its way to a task."""
+
+        def after_step(task: "asyncio.Task[Any]", _: object) -> None:
+            # A `wait_for` that is going to raise first waits there for its own task.
+            if _tasks.innermost_name(task) != "_cancel_and_wait":
+                self._unaware.update((task, cancelled))
+
+        if _tasks.WAIT_FOR_SWALLOWS_CANCELLATIONS:
+            for task in filter(_tasks.is_task, _tasks.reached_by_cancel(cancelled)):
+                if _tasks.innermost_name(task) == "wait_for" and any(map(_tasks.is_about_to_raise_cancellation, _tasks.reached_by_cancel(task))):
+                    _tasks.after_next_step(task, functools.partial(after_step, task))
+
+    def _follow(self, tasks: "Iterable[asyncio.Task[Any]]", is_late: bool = False) -> None:
         """Add the tasks to which the cancellation was passed on. A task group, for example, cancels its tasks only once."""
         # A task that nobody has cancelled is shielded, or is part of the clean-up.
         new = [task for task in tasks if task not in self._targets and task.cancelling() and not task.done()]
         self._targets.update(new)
         _children.update(new)
         for task in new:
+            self._watch_wait_for(task)
             self._watch(task)
+            # We have missed the step in which the cancellation was swallowed, so `wait_for` may have done it.
+            if is_late and task in self._resumed and _tasks.WAIT_FOR_SWALLOWS_CANCELLATIONS:
+                self._unaware.add(task)
 
-    def _follow_abandoned(self) -> None:
+    def _follow_abandoned(self, is_late: bool = False) -> None:
         # A child can outlive the block: `gather` raises as soon as one task is cancelled, and a clean-up may cancel without waiting.
-        self._follow(task for task, count in self._awaited.items() if task.cancelling() > count)
+        self._follow((task for task, count in self._awaited.items() if task.cancelling() > count), is_late)
 
-    def _watch(self, task: "asyncio.Task[Any]", *, has_run: bool = False) -> None:
+    def _watch(self, task: "asyncio.Task[Any]", *, has_run: bool = False, is_late: bool = False) -> None:
         """Look at the task after each of its steps, because a timer would miss a short return to work."""
         if task is self._task:
-            self._follow_abandoned()
+            self._follow_abandoned(is_late)
         if task.done() or task not in self._targets or (task is self._task and not self.blocks):
             return
         if task is self._task and _tasks.GROUPS_LEAK_CANCELLATIONS:
@@ -195,8 +227,10 @@ class Cancellation:
         errors = _history(_tasks.handled_exceptions(task), self._outer) if has_run else (each for _, each in self._exceptions(task))
         if not any(isinstance(each, asyncio.CancelledError) and id(each) not in self._earlier for each in errors):
             self._resumed.add(task)
-        _tasks.after_next_step(task, lambda _: self._watch(task, has_run=True))
-        self._follow(_tasks.awaited_tasks(task))
+        # If the step is already scheduled, other tasks may run between it and our callback.
+        is_scheduled = (waiter := _tasks.waiter(task)) is None or (waiter.done() and not waiter.cancelled())
+        _tasks.after_next_step(task, lambda _: self._watch(task, has_run=True, is_late=is_scheduled))
+        self._follow(_tasks.awaited_tasks(task), is_late)
 
     def _discount_failed_group(self) -> None:
         group, self._group = self._group, None

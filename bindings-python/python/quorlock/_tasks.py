@@ -18,6 +18,9 @@ from ._lazy_asyncio import asyncio
 GROUPS_LEAK_CANCELLATIONS = sys.version_info < (3, 13)
 """Whether a TaskGroup leaves its parent's `cancelling()` raised if a task fails while `__aexit__` waits."""
 
+WAIT_FOR_SWALLOWS_CANCELLATIONS = sys.version_info < (3, 12)
+"""Whether a cancelled `wait_for` returns normally if its result has just arrived."""
+
 _AWAITS = {"coroutine": "cr_await", "async_generator": "ag_await", "generator": "gi_yieldfrom"}
 # These have no attribute for the coroutine or generator that they drive.
 _WRAPPERS = {"async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper"}
@@ -39,6 +42,11 @@ def _coroutines(task: "asyncio.Task[Any]") -> Iterator[Any]:
             link = next(iter(gc.get_referents(link)), None)
         else:
             return
+
+
+def innermost_name(task: "asyncio.Task[Any]") -> str | None:
+    """Return the qualified name of the coroutine in which the task is suspended."""
+    return next((each.__qualname__ for each in reversed([*_coroutines(task)])), None)
 
 
 def _greenlet_referents(values: list[object]) -> list[object]:
