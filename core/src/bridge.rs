@@ -179,6 +179,12 @@ pub async fn wait_for_drain(client: &Client, enclosing: &[&Lease]) -> Result<()>
     Ok(())
 }
 
+/// Returns whether a running drain of `client` is waiting for `lease`.
+pub fn drain_waits_for(client: &Client, lease: &Lease) -> bool {
+    let draining = client.handle.existing_state().filter(|state| state.stage() == Stage::Draining);
+    lease.held() && draining.is_some_and(|state| std::sync::Arc::ptr_eq(state, &lease.first_lock().client))
+}
+
 /// Returns whether the client's shutdown is over, so that it has no loss left to log. [`Client::closed`] is true from the start of a drain.
 pub fn is_disconnected(client: &Client) -> bool {
     client.closed() && client.handle.existing_state().is_none_or(|state| state.stage() == Stage::Disconnected)
