@@ -268,6 +268,10 @@ impl Client {
         Call::new(wait, |py, ()| Ok(py.None()))
     }
 
+    fn drain_waits_for(&self, lease: &Lease) -> bool {
+        quorlock::bridge::drain_waits_for(&self.0, &lease.core())
+    }
+
     fn wait_for_other_holders(&self) -> Call {
         let client = self.0.clone();
         let wait = async move {

@@ -369,6 +369,31 @@ def test_leaving_the_clients_block_waits_for_a_lease_that_it_has_passed_on(url):
         assert lease.release()
 
 
+def test_leaving_the_clients_block_names_the_callers_leases_that_it_waits_for(url, other, caplog):
+    def warnings():
+        return [message.partition("own lease on ")[2].partition(":")[0] for message in caplog.messages if "own lease" in message]
+
+    unrelated = other.acquire("unrelated")
+    with Client(url) as client:
+        lease = client.acquire("no drain")
+    with ThreadPoolExecutor(2) as pool, Client(url) as client:
+        lease = client.acquire("blocking")
+        pool.submit(client.close, drain=30)
+        draining(client)
+        pool.submit(lambda: (until(warnings, 30), lease.release()))
+
+    async def main():
+        async with asyncio.TaskGroup() as group, AsyncClient(url) as client:
+            lease = await client.acquire("async")
+            group.create_task(client.close(drain=30))
+            while "closed" not in repr(client):
+                await asyncio.sleep(0)
+            group.create_task(lease.release())
+
+    asyncio.run(main())
+    assert warnings() == ["'blocking'", "'async'"] and unrelated.release()
+
+
 def test_leaving_the_clients_block_does_not_wait_for_an_enclosing_block(url, keys):
     client = Client(url)
     with pytest.raises(LockLostError), client.lock("order"):

@@ -772,5 +772,6 @@ class AsyncClient(BaseClient):
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if self._native.closed:
+            self._warn_of_unreleased_leases()
             await run(self._native.wait_for_drain(_blocks.own_leases(task=asyncio.current_task())))
         await self.close()

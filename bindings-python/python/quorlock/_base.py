@@ -1,5 +1,6 @@
 """What the blocking and the asyncio half share: all that neither blocks nor awaits."""
 
+import logging
 import sys
 from collections.abc import Iterable
 from datetime import timedelta
@@ -8,7 +9,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
 from . import _events, _from_redis, _habits, _quorlock
-from ._blocks import Block
+from ._blocks import Block, context_leases
 from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
 from ._info import Histogram, RateLimitStats, ServerStats, Stats
@@ -226,6 +227,15 @@ class BaseClient(ProcessBound):
             InvalidArgumentError: A label name is not valid in Prometheus, or a metric already uses it.
         """
         return self._native.prometheus([(name, str(value)) for name, value in labels.items()])
+
+    def _warn_of_unreleased_leases(self) -> None:
+        """The end of the client's block must wait for the caller's own leases too, because it may have passed them on."""
+        if names := [lease.name for lease in context_leases() if lease._block is None and self._native.drain_waits_for(lease._native)]:
+            logging.getLogger("quorlock").warning(
+                "leaving the client's block waits for the drain, which waits for the caller's own lease on %s: "
+                "release it first, unless other work still uses it",
+                ", ".join(map(repr, names)),
+            )
 
     def __repr__(self) -> str:
         state = "closed " if self._native.closed else ""

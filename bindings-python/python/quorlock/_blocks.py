@@ -124,7 +124,11 @@ async def around_task() -> list[int]:
     return found
 
 
+def context_leases() -> "list[BaseLease]":
+    """Return the leases that the caller's context remembers."""
+    return [lease for entry in _held.get() if (lease := entry[0]()) is not None and (entry[1] == get_ident() or _is_passed_on(entry))]
+
+
 def own_leases(*, bare: bool = False, task: object = None) -> "list[Lease]":
     """Return the leases of the context's blocks that this thread and `task` have entered. With `bare`, return all of its leases."""
-    leases = [lease for entry in _held.get() if (lease := entry[0]()) is not None and (entry[1] == get_ident() or _is_passed_on(entry))]
-    return [lease._native for lease in leases if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]
+    return [lease._native for lease in context_leases() if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]

@@ -767,5 +767,6 @@ class Client(BaseClient):
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if self._native.closed:
+            self._warn_of_unreleased_leases()
             self._native.wait_for_drain(_blocks.own_leases()).wait()
         self.close()
