@@ -2,14 +2,15 @@
 
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Coroutine, Iterable, Sequence
-from contextlib import AsyncExitStack, suppress
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, contextmanager, suppress
 from functools import cache
 from typing import Any, NamedTuple, TypeVar, cast
 
 from ._dbapi import _is_autocommitting
 from ._django_routing import route_reads
 from ._sql_adapters import IN_TRANSACTION, Adapter, CommitObserver, DbApi, Result, complete, refuse
+from ._sqlalchemy_warnings import check_connection, check_session
 
 _T = TypeVar("_T")
 
@@ -104,7 +105,9 @@ class SqlAlchemy(Adapter):
         from sqlalchemy import text
 
         values = {f"p{number}": value for number, value in enumerate(parameters, 1)}
-        result = self._connection().execute(text(statement), values) if values else self._connection().exec_driver_sql(statement)
+        connection = self._connection()
+        with _without_preparing(connection.connection.driver_connection):
+            result = connection.execute(text(statement), values) if values else connection.exec_driver_sql(statement)
         return Result([*result.scalars()], -1) if result.returns_rows else Result([], result.rowcount)
 
     async def in_transaction(self) -> bool:
@@ -193,7 +196,22 @@ class SqlAlchemy(Adapter):
 
     def after_claim(self) -> None:
         if self._is_session:
+            check_session(self.db)
             self.db.expire_all()
+        else:
+            check_connection(self.db)
+
+
+@contextmanager
+def _without_preparing(driver: Any) -> Iterator[None]:
+    """psycopg prepares what it sees often, which PgBouncer before 1.21 cannot follow. SQLAlchemy cannot pass `prepare=False`."""
+    if (threshold := getattr(driver, "prepare_threshold", None)) is not None:
+        driver.prepare_threshold = None
+    try:
+        yield
+    finally:
+        if threshold is not None:
+            driver.prepare_threshold = threshold
 
 
 class AsyncSqlAlchemy(SqlAlchemy):
@@ -228,6 +246,12 @@ class AsyncSqlAlchemy(SqlAlchemy):
         # Objects that lack the same attributes share their options, and so their query.
         options_for = cache(_loader_options)
         self._reload((each.state, options) for each in self._loaded if (options := options_for(each.missing())))
+        # An object that the program drops must leave the session, so that its next read reaches the database.
+        self._loaded.clear()
+        if self._is_session:
+            from ._sqlalchemy_refresh import refresh_on_next_query
+
+            refresh_on_next_query(self.db)
 
     def _reload(self, objects: Iterable[tuple[Any, tuple[Any, ...]]]) -> None:
         from sqlalchemy import exc, select, tuple_

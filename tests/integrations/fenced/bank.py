@@ -21,6 +21,11 @@ def django_settings(url):
     return {"ENGINE": engine, **{name.upper().replace("DATABASE", "NAME"): value for name, value in login(url).items()}}
 
 
+def engine_url(url, is_async):
+    drivers = {"postgresql": ("psycopg", "asyncpg"), "mysql": ("pymysql", "aiomysql"), "sqlite": ("pysqlite", "aiosqlite")}
+    return url.replace(":", f"+{drivers[dialect_of(url)][is_async]}:", 1)
+
+
 def engine_options(url):
     """Makes SQLAlchemy's transactions keep their snapshot."""
     return {} if dialect_of(url) == "sqlite" else {"isolation_level": "REPEATABLE READ"}

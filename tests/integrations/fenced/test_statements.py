@@ -77,3 +77,13 @@ def test_psycopg_prepares_nothing_that_a_pooler_would_have_to_follow(connect, ot
         with fenced_transaction(db, leases[1]):
             pass
     assert run(db, "SELECT statement FROM pg_prepared_statements") == []
+
+
+@on_databases("postgresql")
+def test_psycopg_prepares_nothing_behind_sqlalchemy_either(engine, leases):
+    with engine.connect() as db:
+        driver = db.connection.driver_connection
+        for _ in range(2 * (threshold := driver.prepare_threshold)):
+            with fenced_transaction(db, leases[1]):
+                pass
+        assert (run(driver, "SELECT statement FROM pg_prepared_statements"), driver.prepare_threshold) == ([], threshold)

@@ -1,0 +1,367 @@
+"""The transparency test for a SQLAlchemy session that has objects from before the claim. The manual lists each difference that is pinned here.
+
+An operation is blocking code, which an AsyncSession runs with `run_sync`. There, `without_io` shows that an attribute needs no `await`.
+"""
+
+import asyncio
+import contextlib
+import gc
+import weakref
+from types import SimpleNamespace
+
+import pytest
+import sqlalchemy as sa
+from quorlock import _sqlalchemy_warnings
+from quorlock.sql import claim_fence, claim_fence_async, fenced_transaction
+from sqlalchemy import orm
+from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+
+from .bank import engine_url, run
+from .matrix import on_databases
+
+Base = orm.declarative_base()
+
+
+class Purchase(Base):
+    __tablename__ = "purchase"
+    id = sa.Column(sa.Integer, primary_key=True)
+    wallet_id = sa.Column(sa.ForeignKey("wallet.id"))
+    amount, version = sa.Column(sa.Integer), sa.Column(sa.Integer, nullable=False)
+    __mapper_args__ = {"version_id_col": version}
+
+
+class Wallet(Base):
+    __tablename__ = "wallet"
+    id = sa.Column(sa.Integer, primary_key=True)
+    spent, settings = sa.Column(sa.Integer), sa.Column(sa.JSON)
+    purchases = orm.relationship(Purchase, order_by=Purchase.id)
+    rank = orm.query_expression()
+
+
+WALLET = sa.select(Wallet)
+EAGER = WALLET.options(orm.selectinload(Wallet.purchases))
+PURCHASE = sa.select(Purchase).where(Purchase.id == 1)
+NOT_FREE = Wallet.purchases.and_(Purchase.amount > 0)
+SPEND, EDIT = "UPDATE wallet SET spent = spent + 1", "UPDATE purchase SET amount = amount + 1, version = version + 1 WHERE id = 1"
+IN_THE_BODY = ""
+"""The operation makes the rival write at a point of its own."""
+OPERATIONS = []
+
+
+def operation(plain, *, blocking=..., in_asyncio=..., query=EAGER, before=None, during=None, each=(None,)):
+    """Registers the results: the plain one, and the fenced ones that differ. A rival writes `before` or `during` the transaction."""
+    blocking = plain if blocking is ... else blocking
+    fenced = blocking, blocking if in_asyncio is ... else in_asyncio
+
+    def register(body):
+        for number, argument in enumerate(each):
+            details = {"plain": plain, "fenced": fenced, "query": query, "before": before, "during": during}
+            OPERATIONS.append(SimpleNamespace(name=f"{body.__name__} {number}", body=body, argument=argument, **details))
+
+    return register
+
+
+def amounts(wallet):
+    return [each.amount for each in wallet.purchases]
+
+
+def without_io(session, instance, name):
+    return vars(instance)[name] if session.bind.dialect.is_async else getattr(instance, name)
+
+
+def set_amount(session, purchase, amount):
+    purchase.amount = amount
+    session.flush()
+    return amount
+
+
+# The fenced run has the same result, or newer data.
+
+
+@operation(0, blocking=1, during=SPEND, each=[
+    lambda session: session.scalar(WALLET.with_for_update()),
+    lambda session: session.scalar(EAGER.with_for_update()),
+    lambda session: session.get(Wallet, 1, with_for_update=True),
+    lambda session: session.query(orm.aliased(Wallet)).with_for_update().one(),
+    lambda session: session.scalar(WALLET.from_statement(sa.text("SELECT * FROM wallet FOR UPDATE"))),
+])
+def row_lock(session, wallet, purchase, load):
+    session.scalar(sa.select(sa.func.count(Wallet.id)))
+    session.add(Purchase(id=3, amount=0))  # The query begins with an autoflush.
+    return without_io(session, load(session), "spent")
+
+
+@operation(1, during=SPEND, query=WALLET.options(orm.defer(Wallet.spent)))
+def row_lock_on_a_deferred_column(session, wallet, *_):
+    return session.scalar(WALLET.with_for_update()).spent
+
+
+@operation(1, during=SPEND, each=[
+    lambda session, wallet: session.refresh(wallet, with_for_update=True),
+    lambda session, wallet: session.get(Wallet, 1, populate_existing=True),
+    lambda session, wallet: session.scalar(WALLET.execution_options(populate_existing=True)),
+])
+def explicit_refresh(session, wallet, purchase, refresh):
+    refresh(session, wallet)
+    return wallet.spent
+
+
+@operation("refused", blocking=11, during=EDIT, each=[
+    lambda session: session.scalar(PURCHASE.with_for_update()),
+    lambda session: session.get(Purchase, 1, with_for_update=True),
+])
+def row_lock_with_a_version(session, wallet, purchase, load):
+    return set_amount(session, purchase, load(session).amount + 10)
+
+
+@operation("refused", during=IN_THE_BODY, each=[PURCHASE, EAGER, PURCHASE.options(orm.load_only(Purchase.version)).with_for_update()])
+def version_of_a_read_in_the_block(session, wallet, purchase, query):
+    amount = purchase.amount + 10
+    with session.bind.begin() as rival:
+        rival.exec_driver_sql(EDIT)
+    session.scalar(query)
+    return set_amount(session, purchase, amount)
+
+
+@operation([5], query=WALLET, each=[orm.selectinload, orm.joinedload, orm.subqueryload])
+def filtered_eager_load(session, wallet, purchase, loader):
+    return amounts(session.scalars(WALLET.options(loader(NOT_FREE))).unique().one())
+
+
+@operation([[0, 5]], query=WALLET)
+def stream_with_an_eager_load(session, wallet, *_):
+    return [amounts(each) for each in session.scalars(EAGER.execution_options(yield_per=10))]
+
+
+@operation((7, {"early": 1, "late": 1}, [0, 5, 9]), each=[False, True])
+def changes_around_a_query(session, wallet, purchase, autoflush):
+    settings, purchases = wallet.settings, wallet.purchases
+    wallet.spent, settings["early"] = 7, 1
+    session.scalar(EAGER.with_for_update().execution_options(autoflush=autoflush))
+    settings["late"] = 1
+    orm.attributes.flag_modified(wallet, "settings")
+    purchases.append(Purchase(id=3, amount=9))
+    session.flush()
+    session.expire_all()
+    return wallet.spent, wallet.settings, amounts(wallet)
+
+
+@operation((0, 2), each=[PURCHASE, WALLET.options(orm.load_only(Wallet.settings)), WALLET.where(sa.false()), WALLET.where(sa.text("missing"))])
+def attributes_that_a_query_does_not_return(session, wallet, purchase, query):
+    with contextlib.suppress(sa.exc.DBAPIError), session.connection().begin_nested():
+        session.scalar(query)
+    return without_io(session, wallet, "spent"), len(without_io(session, wallet, "purchases"))
+
+
+@operation(11)
+def savepoints(session, wallet, *_):
+    wallet.spent += 1
+    with contextlib.suppress(KeyError), session.begin_nested():
+        session.scalar(WALLET.with_for_update()).spent += 100
+        session.flush()
+        raise KeyError
+    with session.begin_nested():
+        session.scalar(WALLET.with_for_update()).spent += 10
+    return session.scalar(sa.select(Wallet.spent))
+
+
+@operation(0)
+def rollback_signal(session, wallet, *_):
+    wallet.spent += 1
+    session.flush()
+    session.rollback()
+    with session.bind.connect() as other:
+        return other.scalar(sa.select(Wallet.spent))
+
+
+# The exceptions.
+
+
+@operation("refused", blocking=10, before=EDIT)
+def version_from_before_the_claim(session, wallet, purchase, _):
+    return set_amount(session, purchase, 10)
+
+
+@operation("refused", in_asyncio=10, during=IN_THE_BODY)
+def version_from_before_a_row_lock(session, wallet, purchase, _):
+    amount = purchase.amount + 10
+    with session.bind.begin() as rival:
+        rival.exec_driver_sql(EDIT)
+    return set_amount(session, session.scalar(PURCHASE.with_for_update()), amount)
+
+
+@operation([0, 5], blocking=[5], each=[orm.selectinload, orm.joinedload, orm.subqueryload])
+def filter_on_a_collection_that_was_loaded(session, wallet, purchase, loader):
+    return amounts(session.scalars(WALLET.options(loader(NOT_FREE))).unique().one())
+
+
+@operation([5], blocking=[0, 5], query=WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)))
+def filter_from_before_the_claim(session, wallet, *_):
+    return amounts(wallet)
+
+
+@operation(3, blocking=None, in_asyncio=3, query=WALLET.options(orm.with_expression(Wallet.rank, sa.literal(3))))
+def expression_from_before_the_claim(session, wallet, *_):
+    session.scalar(WALLET)
+    return wallet.rank
+
+
+@operation(0, blocking=1, in_asyncio=0, during=f"{SPEND}; {EDIT}", each=[
+    lambda session: session.get(Wallet, 1).spent,
+    lambda session: session.scalars(WALLET.with_for_update().execution_options(yield_per=10)).all()[0].spent,
+    lambda session: session.scalar(PURCHASE).amount,
+])
+def reads_that_need_populate_existing(session, wallet, purchase, read):
+    return read(session)
+
+
+@pytest.fixture
+def reset(engine, other):
+    def reset():
+        for statement in ("DELETE FROM purchase", "DELETE FROM wallet", "INSERT INTO wallet VALUES (1, 0, '{}')"):
+            run(other, statement)
+        run(other, "INSERT INTO purchase VALUES (1, 1, 0, 1), (2, 1, 5, 1)")
+
+    Base.metadata.create_all(engine)
+    reset()
+    return reset
+
+
+@pytest.mark.slow
+@on_databases()
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_used_session_differs_only_as_the_manual_says(is_async, database, database_url, other, leases, reset):
+    def write(statements):
+        for statement in statements.split("; ") if statements else ():
+            run(other, statement)
+
+    def load(session, each):
+        reset()
+        loaded = session.scalars(each.query).unique().one(), session.get(Purchase, 1)
+        write(each.before)
+        return loaded
+
+    def work(session, each, loaded):
+        write(each.during)
+        return each.body(session, *loaded, each.argument)
+
+    async def result(engine, each, is_fenced):
+        with contextlib.suppress(orm.exc.StaleDataError):
+            if is_async:
+                async with AsyncSession(engine) as session:
+                    loaded = await session.run_sync(load, each)
+                    async with fenced_transaction(session, leases[1]) if is_fenced else contextlib.nullcontext():
+                        return await session.run_sync(work, each, loaded)
+            with orm.Session(engine) as session:
+                loaded = load(session, each)
+                with fenced_transaction(session, leases[1]) if is_fenced else contextlib.nullcontext():
+                    return work(session, each, loaded)
+        return "refused"
+
+    async def main():
+        engine = (create_async_engine if is_async else sa.create_engine)(engine_url(database_url, is_async))
+        try:
+            return {each.name: [await result(engine, each, is_fenced) for is_fenced in (False, True)] for each in operations}
+        finally:
+            await engine.dispose() if is_async else engine.dispose()
+
+    # SQLite admits no rival after the claim, and MySQL runs no second query during a stream.
+    operations = [each for each in OPERATIONS if not (each.during is not None if database == "sqlite" else "mysql" in database and "stream" in each.name)]
+    assert asyncio.run(main()) == {each.name: [each.plain, each.fenced[is_async]] for each in operations}
+
+
+@pytest.fixture
+def in_session(database_url, reset):
+    async def main(body):
+        engine = create_async_engine(engine_url(database_url, True))
+        try:
+            async with AsyncSession(engine, expire_on_commit=False) as session:
+                await body(session)
+        finally:
+            await engine.dispose()
+
+    return lambda body: asyncio.run(main(body))
+
+
+@on_databases("postgresql")
+def test_a_row_lock_refreshes_after_each_claim_while_other_tasks_read(in_session, other, leases):
+    async def body(session):
+        wallet = await session.scalar(EAGER)
+        for spent in (1, 2):
+            await claim_fence_async(session, leases[1])
+            run(other, SPEND)
+            query = asyncio.create_task(session.scalar(EAGER.with_for_update()))
+            while not query.done():
+                assert amounts(wallet) == [0, 5] and wallet.spent <= spent
+                await asyncio.sleep(0)
+            assert query.result().spent == spent
+            await session.commit()
+            assert not session.sync_session.dispatch.do_orm_execute
+
+    in_session(body)
+
+
+@on_databases("postgresql")
+def test_update_returning_needs_populate_existing_as_in_a_plain_transaction(in_session, other, leases):
+    async def body(session):
+        wallet, update = await session.scalar(WALLET), sa.update(Wallet).values(settings={}).returning(Wallet)
+        async with fenced_transaction(session, leases[1]):
+            run(other, SPEND)
+            assert (await session.scalar(update)).spent == 0
+            await session.scalar(update.execution_options(populate_existing=True))
+            assert wallet.spent == 1
+
+    in_session(body)
+
+
+def test_a_block_keeps_no_object_in_its_session(in_session, leases):
+    async def body(session):
+        reference = weakref.ref(wallet := await session.scalar(EAGER))
+        async with fenced_transaction(session, leases[1]):
+            del wallet
+            gc.collect()
+            assert reference() is None
+
+    in_session(body)
+
+
+def test_the_claim_drops_a_change_in_place_that_the_session_does_not_know_of(engine, reset, leases):
+    with orm.Session(engine) as session:
+        (wallet := session.scalar(WALLET)).settings["dark"] = True
+        with fenced_transaction(session, leases[1]):
+            assert wallet.settings == {}
+
+
+@pytest.fixture
+def warnings(caplog, reset):
+    _sqlalchemy_warnings._warn_once.cache_clear()
+    return lambda words: sum(words in message for message in caplog.messages)
+
+
+@pytest.mark.parametrize("begins", [False, True])
+def test_a_change_that_was_flushed_before_the_first_claim_is_logged_once(begins, engine, other, leases, warnings):
+    for is_covered, count in [(True, 0), (False, 1), (False, 1)]:
+        with orm.Session(engine) as session, session.begin() if begins else contextlib.nullcontext():
+            if is_covered:
+                claim_fence(session, leases[1])
+            (wallet := session.scalar(WALLET)).spent += 1
+            wallet.purchases.append(Purchase(amount=1))
+            session.flush()
+            with fenced_transaction(session, leases[1]):
+                assert warnings("flushed before") == warnings("a change to Wallet was flushed") == count
+    assert run(other, "SELECT spent FROM wallet") == [3]
+
+
+def test_a_claim_on_the_connection_of_a_used_session_is_logged_once(engine, other, leases, warnings):
+    with orm.Session(engine) as unrelated, orm.Session(engine) as session:
+        kept = [unrelated.scalar(WALLET)]
+        for _ in range(2):
+            claim_fence(session.connection(), leases[1])
+            kept.append(wallet := session.scalar(WALLET))
+        assert warnings("already loaded") == 0
+        for spent in range(2):
+            session.commit()
+            session.refresh(wallet)
+            run(other, SPEND)
+            claim_fence(session.connection(), leases[1])
+            assert (warnings("already loaded Wallet"), session.scalar(WALLET).spent) == (1, spent)
