@@ -233,7 +233,7 @@ class AsyncPsycopg(DbApi):
     async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
         async with self.db.cursor(row_factory=_plain_row) as cursor:
             await cursor.execute(statement, parameters or None, **_unprepared(cursor))
-            return Result([row[0] for row in await cursor.fetchall()] if cursor.description else [], cursor.rowcount)
+            return Result([int(row[0]) for row in await cursor.fetchall()] if cursor.description else [], cursor.rowcount)
 
     async def begin(self, stack: AsyncExitStack) -> bool:
         if await self.in_transaction():
@@ -261,7 +261,7 @@ class Asyncpg(Adapter):
 
     async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
         if parameters or statement.startswith("SELECT"):
-            return Result([row[0] for row in await self.db.fetch(statement, *parameters)], -1)
+            return Result([int(row[0]) for row in await self.db.fetch(statement, *parameters)], -1)
         # In PostgreSQL, our other statements return no rows. `execute` keeps them out of the statement cache.
         rows = (await self.db.execute(statement)).rpartition(" ")[2]
         return Result([], int(rows) if rows.isdigit() else 0)

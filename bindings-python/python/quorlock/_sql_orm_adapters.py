@@ -108,7 +108,7 @@ class SqlAlchemy(Adapter):
         connection = self._connection()
         with _without_preparing(connection.connection.driver_connection):
             result = connection.execute(text(statement), values) if values else connection.exec_driver_sql(statement)
-        return Result([*result.scalars()], -1) if result.returns_rows else Result([], result.rowcount)
+        return Result([*map(int, result.scalars())], -1) if result.returns_rows else Result([], result.rowcount)
 
     async def in_transaction(self) -> bool:
         # A session joins the transaction of a connection that it is bound to.
