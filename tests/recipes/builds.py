@@ -1,16 +1,19 @@
 """Turns a page into a program. A build writes the page's files with a short TTL and the test's addresses, and returns the command."""
 
+import contextlib
 import json
 import os
 import re
 import shlex
 import shutil
+import sqlite3
 import subprocess
 from pathlib import Path
 
 from bed import ROOT
 from integrations.pages import start_django_project, write_blocks
 from programs import eventually
+from quorlock.sql import create_fence_table
 
 TTL = 3
 PROFILE = os.environ.get("PROFILE", "ci")
@@ -54,6 +57,18 @@ def build(recipe, folder, start):
 
 def script(*command):
     return lambda text, folder, start: command
+
+
+def with_accounts(build):
+    """Creates the database of a page first."""
+
+    def create_and_build(text, folder, start):
+        with contextlib.closing(sqlite3.connect(folder / "bank.db")) as db:
+            db.executescript("PRAGMA journal_mode = WAL; CREATE TABLE account AS SELECT 1 AS id, 0 AS balance")
+            create_fence_table(db)
+        return build(text, folder, start)
+
+    return create_and_build
 
 
 def printed(beginning, *more, after=None):

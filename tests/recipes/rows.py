@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from .builds import TTL, c, cronjob, crontab, java, printed, rust, script, spring, spring_starter
+from .builds import TTL, c, cronjob, crontab, java, printed, rust, script, spring, spring_starter, with_accounts
 from .hosts import BullMQ, Celery, Command, Election, Loop, Server, Supervised
 
 
@@ -86,6 +86,11 @@ RECIPES = {
     "fastapi_async": fastapi("pay", ("await asyncio.sleep(0.01)", f"while await work.async_step({CURRENT}.fence): pass")),
     "fastapi_def": fastapi("refund", python_steps(CURRENT)),
     "fastapi_stream": fastapi("export", ("for _ in range(3):", "while await work.async_step(lease.fence):")),
+    "fastapi_sqlalchemy": Recipe(
+        "frameworks/fastapi", Server, "accounts/1", with_accounts(printed("uvicorn bank")),
+        ("account.balance += amount", "while await work.async_step(lease.fence): account.balance += amount"),
+        [('os.environ["DATABASE_URL"]', '"sqlite+aiosqlite:///bank.db"')], target="/accounts/1/deposit?amount=1", ready=("startup complete", 1),
+    ),
     "django_view": Recipe(
         "frameworks/django", Server, "orders/42", printed("gunicorn"), python_steps(CURRENT), target="/orders/42/pay", ready=("Booting worker", 2)
     ),

@@ -1,15 +1,21 @@
 import contextlib
+import json
+import shutil
 import uuid
+from pathlib import Path
 
 import pytest
 import quorlock
 import sqlalchemy
+from bed import ROOT
 from programs import eventually
 from quorlock.sql import create_fence_table
 from shared_fixtures import LAUNCHERS
 
 from . import bank
-from .recipes import ORMS
+from .recipes import ORMS, recipes
+
+HERE = Path(__file__).parent
 
 
 @pytest.fixture
@@ -30,7 +36,7 @@ def empty_database(database, shared_servers, tmp_path):
         server.sql("CREATE DATABASE bank" + (" OWNER app" if database == "postgresql" else "; GRANT ALL ON bank.* TO app"))
         server.bank_url = server.url.removesuffix("shop") + "bank"
     with contextlib.closing(bank.connect(server.bank_url, autocommit=True)) as db:
-        bank.run(db, "DROP TABLE IF EXISTS quorlock_fences, ledger, account, checking, savings, alembic_version, django_migrations")
+        bank.run(db, "DROP TABLE IF EXISTS quorlock_fences, ledger, account, checking, savings, purchase, wallet, alembic_version, django_migrations")
     return server.bank_url
 
 
@@ -95,3 +101,33 @@ def leases(locks):
         yield old, new
     with contextlib.suppress(quorlock.LockLostError):
         old.release()
+
+
+@pytest.fixture
+def default_isolation(database, database_url, shared_servers, stack):
+    """The test servers use READ COMMITTED. MySQL gets its own default back, and MariaDB covers the other level."""
+    if database == "mysql-9":
+        shared_servers[database].sql("SET GLOBAL transaction_isolation = 'REPEATABLE-READ'")
+        stack.callback(shared_servers[database].sql, "SET GLOBAL transaction_isolation = 'READ-COMMITTED'")
+
+
+@pytest.fixture
+def recipe(anchor, database_url):
+    return recipes(anchor)[0].replace("'postgresql'", f"'{bank.dialect_of(database_url)}'")
+
+
+@pytest.fixture
+def start_worker(library, language, database_url, default_isolation, start, tmp_path):
+    """Starts a worker of this folder for one cell of the manual's table."""
+
+    def start_worker(name, settings):
+        arguments = library, database_url, json.dumps(settings)
+        if language == "Python":
+            return start("python", "-B", HERE / f"{name}.py", *arguments, PYTHONPATH=str(ORMS / "python"))
+        (folder := tmp_path / "orms").mkdir()
+        (folder / "node_modules").symlink_to(ORMS / "node_modules")
+        for module in HERE.glob("*.mjs"):
+            shutil.copy(module, folder)
+        return start("node", folder / f"{name}.mjs", *arguments, ROOT / "bindings-node/package.json")
+
+    return start_worker

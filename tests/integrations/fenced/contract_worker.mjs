@@ -1,10 +1,10 @@
 // The same as contract_worker.py, in Node.js. The last argument is the package that has the SQLite drivers.
-import { execFileSync } from 'node:child_process'
-import { readSync, writeFileSync, writeSync } from 'node:fs'
+import { readSync, writeSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { runInThisContext } from 'node:vm'
 import { Client, QuorlockError } from 'quorlock'
 import { claimFence, fencedTransaction } from 'quorlock/sql'
+import { openPrisma } from './prisma.mjs'
 
 const [library, url, variants, sqlitePackage] = process.argv.slice(2)
 const [dialect] = url.split(':')
@@ -78,19 +78,7 @@ const libraries = {
     return { em, Account, load: () => em.findOne(Account, 1), query: (text) => em.execute(text) }
   },
   Prisma() {
-    const schema = [
-      'generator client {\n  provider = "prisma-client-js"\n  output = "client"\n}',
-      `datasource db {\n  provider = "${dialect}"\n}`,
-      'model account {\n  id Int @id\n  balance Int\n}',
-    ]
-    writeFileSync('orms/schema.prisma', schema.join('\n'))
-    // Generating a client needs no schema engine, but Prisma would download one, and check for updates.
-    const env = { ...process.env, PRISMA_SCHEMA_ENGINE_BINARY: '/bin/false', CHECKPOINT_DISABLE: '1', PRISMA_HIDE_UPDATE_MESSAGE: '1' }
-    execFileSync('node_modules/.bin/prisma', ['generate', '--no-hints'], { cwd: 'orms', env })
-    const adapter = isMysql
-      ? new (require('@prisma/adapter-mariadb').PrismaMariaDb)(`${url.replace('mysql', 'mariadb')}?allowPublicKeyRetrieval=true`)
-      : new (require('@prisma/adapter-pg').PrismaPg)({ connectionString: url })
-    const prisma = new (require('./client').PrismaClient)({ adapter, transactionOptions: { maxWait: 60_000 } })
+    const prisma = openPrisma(url, 'model account {\n  id Int @id\n  balance Int\n}')
     return { prisma, load: () => prisma.account.findFirst(), query: (text) => prisma.$queryRawUnsafe(text) }
   },
 }

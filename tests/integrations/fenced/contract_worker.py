@@ -2,17 +2,18 @@
 
 import ast
 import asyncio
+import contextlib
 import inspect
 import json
 import os
 import sys
+from types import SimpleNamespace
 
 import bank
 import quorlock
 import quorlock.sql
 
 library, url, variants = sys.argv[1:]
-dialect = bank.dialect_of(url)
 locks = quorlock.Client(os.environ["QUORLOCK_URL"], ttl=600, server_timeout=10)
 
 
@@ -69,12 +70,16 @@ async def open_sqlalchemy():
         id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
         balance: orm.Mapped[int]
 
-    if library == "SQLAlchemy":
-        session = orm.Session(sqlalchemy.create_engine(url.replace("mysql:", "mysql+pymysql:")), expire_on_commit=False)
-    else:
-        driver = {"postgresql": "asyncpg", "mysql": "aiomysql", "sqlite": "aiosqlite"}[dialect]
-        session = AsyncSession(create_async_engine(url.replace(":", f"+{driver}:", 1)), expire_on_commit=False)
-    return {"session": session, "Account": Account, "load": lambda: session.get(Account, 1), "flush": session.flush}
+    is_async, opened = "async" in library.lower(), []
+    engine = (create_async_engine if is_async else sqlalchemy.create_engine)(bank.engine_url(url, is_async))
+
+    def sessions():
+        opened.append((AsyncSession if is_async else orm.Session)(engine, expire_on_commit=False))
+        return opened[-1]
+
+    session = sessions()
+    names = {"session": session, "request_session": session, "sessions": sessions, "Account": Account}
+    return names | {"load": lambda: session.get(Account, 1), "flush": lambda: opened[-1].flush()}
 
 
 async def open_peewee():
@@ -115,6 +120,8 @@ OPENERS = {
     "Django": open_django,
     "SQLAlchemy": open_sqlalchemy,
     "SQLAlchemy with asyncio": open_sqlalchemy,
+    "SQLAlchemy with a used Session": open_sqlalchemy,
+    "SQLAlchemy with a used AsyncSession": open_sqlalchemy,
     "peewee": open_peewee,
     **dict.fromkeys(["psycopg 3 with asyncio", "asyncpg", "aiomysql"], open_async_driver),
 }
@@ -138,6 +145,8 @@ async def main():
         raise OwnError
 
     names["fail"] = fail_async if "await" in variants else fail
+    # The test decides when the lock is acquired, also for a recipe that takes it itself.
+    names["client"] = SimpleNamespace(lock=lambda _: contextlib.nullcontext(lease))
     while command := sys.stdin.readline().strip():
         try:
             if command == "acquire":

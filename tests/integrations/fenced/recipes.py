@@ -1,10 +1,22 @@
-"""The recipes of docs/orms.md, and where their packages are installed."""
+"""The recipes of docs/orms.md, the tested cells of its table, and where their packages are installed."""
 
 import re
 
 from bed import ROOT
 
+from .matrix import case
+
 ORMS = ROOT / "target/orms"
+COLUMNS = [["postgresql"], ["mysql", "mysql-9"], ["sqlite"]]
+ROWS = re.findall(r"^\| \[(.+)\]\(#(.+)\) \| (\S+) \|(.*)\|$", (ROOT / "docs/orms.md").read_text(), re.MULTILINE)
+CELLS = [
+    case(database, library, anchor, language)
+    for library, anchor, language, cells in ROWS
+    for databases, cell in zip(COLUMNS, cells.split("|"), strict=True)
+    for database in databases
+    if cell.strip() == "tested"
+]
+assert len(CELLS) > len(ROWS) > 20, "the table has changed its format"
 
 
 def recipes(anchor):

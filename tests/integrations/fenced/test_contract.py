@@ -1,31 +1,15 @@
 """One contract for every cell that the manual's table of drivers and ORMs marks as tested. A worker runs the manual's recipe."""
 
-import json
 import re
-import shutil
-from pathlib import Path
 
 import pytest
-from bed import ROOT
 from programs import eventually
 from quorlock.sql import fenced_transaction
 
-from .bank import balance, deposit, dialect_of
-from .matrix import case
-from .recipes import ORMS, recipes
+from .bank import balance, deposit
+from .recipes import CELLS
 
 pytestmark = pytest.mark.slow
-HERE = Path(__file__).parent
-COLUMNS = [["postgresql"], ["mysql", "mysql-9"], ["sqlite"]]
-ROWS = re.findall(r"^\| \[(.+)\]\(#(.+)\) \| (\S+) \|(.*)\|$", (ROOT / "docs/orms.md").read_text(), re.MULTILINE)
-CELLS = [
-    case(database, library, anchor, language)
-    for library, anchor, language, cells in ROWS
-    for databases, cell in zip(COLUMNS, cells.split("|"), strict=True)
-    for database in databases
-    if cell.strip() == "tested"
-]
-assert len(CELLS) > len(ROWS) > 20, "the table has changed its format"
 
 
 def variants(recipe, language):
@@ -41,22 +25,8 @@ def variants(recipe, language):
 
 
 @pytest.fixture
-def default_isolation(database, database_url, shared_servers, stack):
-    """The test servers use READ COMMITTED. MySQL gets its own default back, and MariaDB covers the other level."""
-    if database == "mysql-9":
-        shared_servers[database].sql("SET GLOBAL transaction_isolation = 'REPEATABLE-READ'")
-        stack.callback(shared_servers[database].sql, "SET GLOBAL transaction_isolation = 'READ-COMMITTED'")
-
-
-@pytest.fixture
-def worker(library, anchor, language, database_url, default_isolation, start, tmp_path):
-    recipe = recipes(anchor)[0].replace("'postgresql'", f"'{dialect_of(database_url)}'")
-    arguments = library, database_url, json.dumps(variants(recipe, language))
-    if language == "Python":
-        return start("python", "-B", HERE / "contract_worker.py", *arguments, PYTHONPATH=str(ORMS / "python"))
-    (folder := tmp_path / "orms").mkdir()
-    (folder / "node_modules").symlink_to(ORMS / "node_modules")
-    return start("node", shutil.copy(HERE / "contract_worker.mjs", folder), *arguments, ROOT / "bindings-node/package.json")
+def worker(recipe, language, start_worker):
+    return start_worker("contract_worker", variants(recipe, language))
 
 
 @pytest.mark.parametrize(("database", "library", "anchor", "language"), CELLS)
@@ -97,7 +67,7 @@ def test_the_manuals_recipe_keeps_the_contract(database, library, language, work
         assert ask("load") == "ok", worker
         fenced_deposit(other, lease)
     assert ask("acquire") == "ok", worker
-    if library.startswith("SQLAlchemy") and database == "mysql-9":
+    if "used" in library and database == "mysql-9":
         # Only a session stays in the transaction in which it has loaded the row, and only this server keeps that snapshot.
         assert ask("deposit") == "conflict", worker
     assert ask("deposit") == "ok", worker
