@@ -259,7 +259,8 @@ def test_an_eager_task_is_not_in_the_block_of_its_creator(url, kind):
                 if kind in ("lock", "campaign"):
                     async with client.lock("a") if kind == "lock" else client.election("a").campaign() as lease:
                         return await body(lease)
-                job = {"election": client.election("a"), "run_once": client.run_once("a", keep=0), "scheduled": client.scheduled("a", every=60).again()}
+                scheduled = client.scheduled("a", every=60).again()
+                job = {"election": client.election("a"), "run_once": client.run_once("a", keep=0), "scheduled": scheduled}
                 return await job[kind].run(body)
 
             async def follow_up(_):

@@ -128,7 +128,7 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
     def explain(self, busy: QuorlockError) -> None:
         """Add a note if the lock may be busy because of blocks that have already ended."""
         if self._unidentified is not None and (count := len(self._unidentified[1])):
-            busy.add_note(f"This lock object keeps {count} of its leases until its other blocks end, because it cannot tell which have ended: {_ADVICE}")
+            busy.add_note(f"This lock object keeps {count} of its leases for now, because it cannot tell which blocks have ended: {_ADVICE}")
 
     def end(self, caller: FrameType | None, owner: object) -> Exit[L]:
         """End the block that `caller` exits, on the thread or task `owner`."""

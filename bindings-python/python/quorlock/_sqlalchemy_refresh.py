@@ -139,7 +139,8 @@ def _fills_absent_attributes(execution: Any) -> bool:
     if not execution.is_orm_statement or execution.statement.is_dml or execution.is_column_load:
         return False
     options = execution.load_options if execution.is_select else None
-    return not any(execution.execution_options.get(name) or getattr(options, f"_{name}", None) for name in ("populate_existing", "yield_per", "stream_results"))
+    names = "populate_existing", "yield_per", "stream_results"
+    return not any(execution.execution_options.get(name) or getattr(options, f"_{name}", None) for name in names)
 
 
 def _comparable(state: Any, name: str, value: Any) -> object:

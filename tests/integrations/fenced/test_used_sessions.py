@@ -266,7 +266,8 @@ def test_a_used_session_differs_only_as_the_manual_says(is_async, database, data
             await engine.dispose() if is_async else engine.dispose()
 
     # SQLite admits no rival after the claim, and MySQL runs no second query during a stream.
-    operations = [each for each in OPERATIONS if not (each.during is not None if database == "sqlite" else "mysql" in database and "stream" in each.name)]
+    operations = [each for each in OPERATIONS if database != "sqlite" or each.during is None]
+    operations = [each for each in operations if "mysql" not in database or "stream" not in each.name]
     assert asyncio.run(main()) == {each.name: [each.plain, each.fenced[is_async]] for each in operations}
 
 

@@ -105,7 +105,8 @@ class Driver:
         return (await self.execute(sql)).rowcount
 
     async def load(self, lock=False):
-        [(spent, version, credit)] = await self.rows("SELECT spent, version, credit FROM wallet" + " FOR UPDATE" * (lock and self.dialect != "sqlite"))
+        locking = "FOR UPDATE" if lock and self.dialect != "sqlite" else ""
+        [(spent, version, credit)] = await self.rows(f"SELECT spent, version, credit FROM wallet {locking}")
         return SimpleNamespace(spent=spent, version=version, credit=credit)
 
     async def add(self, wallet, amount):
@@ -115,7 +116,8 @@ class Driver:
         return await self.count(f"UPDATE wallet SET spent = {wallet.spent + amount}, version = version + 1 WHERE version = {wallet.version}")
 
     async def purchases(self, low, high):
-        return [row[0] for row in await self.rows(f"SELECT amount FROM wallet JOIN purchase ON wallet_id = wallet.id AND amount BETWEEN {low} AND {high}")]
+        rows = await self.rows(f"SELECT amount FROM wallet JOIN purchase ON wallet_id = wallet.id AND amount BETWEEN {low} AND {high}")
+        return [row[0] for row in rows]
 
 
 class Psycopg(Driver):
