@@ -4,6 +4,7 @@
 import asyncio
 import contextlib
 import random
+import sys
 
 import anyio
 import pytest
@@ -324,6 +325,28 @@ def test_a_cancellation_that_wait_for_swallows_is_repeated_promptly(run, endless
         for _ in range(10):
             await ends_as_lost(client, lambda: way(work))
             await ended.acquire()
+
+    run(body)
+
+
+@pytest.mark.parametrize("way", [directly, in_a_task, in_gather, in_wait_for, in_a_task_group])
+def test_a_consumer_whose_wait_for_swallows_every_cancellation_ends_and_cleans_up(run, endless_grace, way):
+    async def body(client):
+        backlog, cleaned = asyncio.Queue(), asyncio.Event()
+
+        async def work():
+            try:
+                while "closed" not in repr(client):
+                    backlog.put_nowait(1)
+                    await asyncio.wait_for(backlog.get(), 600)
+                    if sys.version_info >= (3, 12):  # There, `wait_for` does not suspend unless its call does.
+                        await asyncio.sleep(0)
+            finally:
+                await in_wait_for(several_checks)
+                cleaned.set()
+
+        await ends_as_lost(client, lambda: way(work))
+        await cleaned.wait()
 
     run(body)
 

@@ -188,13 +188,23 @@ class Cancellation:
 
         def after_step(task: "asyncio.Task[Any]", _: object) -> None:
             # A `wait_for` that is going to raise first waits there for its own task.
-            if _tasks.innermost_name(task) != "_cancel_and_wait":
+            if _tasks.innermost_name(task) != "_cancel_and_wait" and not self._cancel_inside_wait_for(task):
                 self._unaware.update((task, cancelled))
 
         if _tasks.WAIT_FOR_SWALLOWS_CANCELLATIONS:
             for task in filter(_tasks.is_task, _tasks.reached_by_cancel(cancelled)):
                 if _tasks.innermost_name(task) == "wait_for" and any(map(_tasks.is_about_to_raise_cancellation, _tasks.reached_by_cancel(task))):
                     _tasks.after_next_step(task, functools.partial(after_step, task))
+
+    def _cancel_inside_wait_for(self, task: "asyncio.Task[Any]") -> bool:
+        """Cancel the call of the task's next `wait_for` before it starts. Calls that never wait would swallow every repetition."""
+        is_due = self._loop.time() >= self._cancelled_at + _WAIT_FOR_GRACE
+        is_working = task in self._resumed and (task is not self._task or any(block.is_running() for block in self.blocks))
+        if not (is_due and is_working and _tasks.innermost_name(task) == "wait_for") or self._is_cleaning_up(task):
+            return False
+        if is_cancelled := any(call.cancel(_MESSAGE) for call in _tasks.awaited_tasks(task)):
+            self._resumed.remove(task)
+        return is_cancelled
 
     def _follow(self, tasks: "Iterable[asyncio.Task[Any]]", is_late: bool = False) -> None:
         """Add the tasks to which the cancellation was passed on. A task group, for example, cancels its tasks only once."""
