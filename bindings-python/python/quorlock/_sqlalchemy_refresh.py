@@ -4,15 +4,21 @@ SQLAlchemy fills only absent attributes, so `SELECT … FOR UPDATE` would return
 therefore hidden while a query's rows are processed. That does not await, so other tasks never find one missing.
 """
 
+import pickle
+import re
 from collections import defaultdict
 from contextlib import ExitStack, suppress
 from copy import deepcopy
+from datetime import date
+from numbers import Number
 from typing import Any
+from uuid import UUID
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import event
+from sqlalchemy import Column, Integer, String, Uuid, event, inspect
 from sqlalchemy.orm.collections import collection_adapter
 
+_SCALARS = Number, str, date
 _by_session: "WeakKeyDictionary[Any, _Refresher]" = WeakKeyDictionary()
 
 
@@ -31,8 +37,10 @@ class _Refresher:
     """One session's reloaded attributes. It keeps neither the session nor its objects alive."""
 
     def __init__(self) -> None:
-        # The `_comparable` values of the attributes that no query has filled yet, by mapper and object.
-        self._reloaded: defaultdict[Any, WeakKeyDictionary[Any, dict[str, object]]] = defaultdict(WeakKeyDictionary)
+        # The `_comparable` values of the attributes that no query has filled yet.
+        self._reloaded: dict[Any, dict[str, object]] = {}
+        # The same objects, by mapper and `_index_key`, so that a query's cost does not grow with the session.
+        self._index: defaultdict[Any, defaultdict[str | None, set[Any]]] = defaultdict(lambda: defaultdict(set))
         self._is_listening = self._is_in_query = False
 
     def begin(self, session: Any) -> None:
@@ -44,23 +52,32 @@ class _Refresher:
                 if (name := attribute.key) in state.dict and name not in keys:
                     with suppress(Exception):  # Without a copy, a change in place would be overwritten.
                         values[name] = deepcopy(_comparable(state, name, state.dict[name]))
-            self._reloaded[mapper][state] = values
+            self._reloaded[state] = values
+            self._index[mapper][_index_key(state)].add(state)
         if not self._is_listening:
             self._is_listening = True
             event.listen(session, "do_orm_execute", self._on_execute)
+            event.listen(session, "after_flush", self._forget_changed)
 
     def on_transaction_end(self, session: Any, transaction: Any) -> None:
         if transaction.parent is None and self._is_listening:
             self._is_listening = False
             self._reloaded.clear()
+            self._index.clear()
             event.remove(session, "do_orm_execute", self._on_execute)
+            event.remove(session, "after_flush", self._forget_changed)
+
+    def _forget_changed(self, session: Any, _: object) -> None:
+        for state in map(inspect, session.dirty):
+            for name in state.committed_state:
+                self._reloaded.get(state, {}).pop(name, None)
 
     def _on_execute(self, execution: Any) -> Any:
         if self._is_in_query or not _fills_absent_attributes(execution):
             return None
         self._is_in_query = True
         try:
-            return _Query(execution, self._reloaded).run()
+            return _Query(execution, self._reloaded, self._index).run()
         finally:
             self._is_in_query = False
 
@@ -68,11 +85,10 @@ class _Refresher:
 class _Query:
     """A query, with its autoflush and the statements of its eager loaders."""
 
-    def __init__(self, execution: Any, reloaded: "dict[Any, WeakKeyDictionary[Any, dict[str, object]]]") -> None:
-        self._execution, self._reloaded = execution, reloaded
-        self._unseen = {*reloaded}
+    def __init__(self, execution: Any, reloaded: dict[Any, dict[str, object]], index: dict[Any, defaultdict[str | None, set[Any]]]) -> None:
+        self._execution, self._reloaded, self._index = execution, reloaded, index
         self._hidden: dict[Any, dict[str, object]] = {}
-        self._filled: list[tuple[Any, str, object]] = []
+        self._filled: list[tuple[Any, str, object, object]] = []
         self._is_hiding = False
 
     def run(self) -> Any:
@@ -90,11 +106,7 @@ class _Query:
     def _hide(self, *arguments: Any) -> None:
         if self._is_hiding or getattr(self._execution.session, "_flushing", False):
             return
-        # Objects of other tables cannot be in the result, and would only make each query slower.
-        sql = arguments[-1].context.statement.lower()
-        for mapper in [each for each in self._unseen if any(table.name.lower() in sql for table in each.tables)]:
-            self._unseen.remove(mapper)
-            self._hidden.update((state, self._replaceable(state, values)) for state, values in self._reloaded[mapper].items() if values)
+        self._add_returned(arguments[-1])
         self._is_hiding = True
         for state, values in self._hidden.items():
             current = state.dict
@@ -102,10 +114,29 @@ class _Query:
                 current.pop(name, None)
             state.expired_attributes.update(values)
 
+    def _add_returned(self, result: Any) -> None:
+        """Choose the attributes that a statement's result may fill. Any that it does not fill are restored."""
+        if not result.returns_rows:
+            return
+        sql = " ".join([result.context.statement, *result.keys()]).lower()
+        # An async driver's cursor has fetched its rows already. Without this private attribute, every object is a candidate.
+        rows = getattr(result.cursor, "_rows", None)
+        for mapper, by_key in self._index.items():
+            if not any(table.name.lower() in sql for table in mapper.tables):
+                continue
+            keys = by_key.keys() if rows is None else {None, *(_as_key(value) for row in rows for value in row)}
+            # A `refresh` listener would be told that an absent column has been loaded.
+            absent = {each.key for each in mapper.column_attrs if not any(_may_select(sql, column) for column in each.columns)}
+            for state in (state for key in keys for state in by_key.get(key, ())):
+                values = self._replaceable(state, self._reloaded[state])
+                self._hidden.setdefault(state, {}).update((name, value) for name, value in values.items() if name not in absent)
+
     def _replaceable(self, state: Any, reloaded: dict[str, object]) -> dict[str, object]:
         """Return the current values of the reloaded attributes that the program has not changed."""
         current, mapper = state.dict, state.mapper
-        names = [name for name, old in reloaded.items() if name in current and name not in state.committed_state and _equals(state, name, old)]
+        names = [name for name in reloaded if name in current and name not in state.committed_state]
+        # A scalar cannot change in place. It differs if SQLAlchemy has evaluated an UPDATE statement on the reloaded value.
+        names = [name for name in names if isinstance(current[name], _SCALARS) or _equals(state, name, reloaded[name])]
         if mapper.version_id_col is not None:
             # A newer version would let a change that is based on the old values pass its check.
             is_locking = getattr(self._execution.statement, "_for_update_arg", None) is not None
@@ -120,17 +151,17 @@ class _Query:
         for state, values in self._hidden.items():
             current = state.dict
             state.expired_attributes.difference_update(values)
-            self._filled += [(state, name, values.pop(name)) for name in values.keys() & current]
+            self._filled += [(state, name, values.pop(name), self._reloaded[state].pop(name, None)) for name in values.keys() & current]
             current.update(values)
 
     def _finish(self) -> None:
         self._restore()
-        for state, name, old in self._filled:
+        for state, name, old, comparable in self._filled:
             mapper = state.mapper
             is_version = mapper.version_id_col is not None and mapper.get_property_by_column(mapper.version_id_col).key == name
-            if is_version and any(each in mapper.column_attrs for each in self._hidden[state]):
-                state.dict[name] = old  # Some columns are still those of the old version.
-            elif _equals(state, name, self._reloaded[mapper][state].pop(name)):
+            if is_version and any(each in mapper.column_attrs for each in self._reloaded[state]):
+                state.dict[name] = self._reloaded[state][name] = old  # Some columns are still those of the old version.
+            elif not isinstance(old, _SCALARS) and _equals(state, name, comparable):
                 state.dict[name] = old  # The program may hold this collection or JSON value, and change it later.
 
 
@@ -143,6 +174,22 @@ def _fills_absent_attributes(execution: Any) -> bool:
     return not any(execution.execution_options.get(name) or getattr(options, f"_{name}", None) for name in names)
 
 
+def _index_key(state: Any) -> str | None:
+    """Return a value that every row of an object has, or None if its primary key's type may convert that."""
+    value = state.identity[0]
+    is_plain = isinstance(state.mapper.primary_key[0].type, Integer | String | Uuid) and (type(value) in (int, str) or isinstance(value, UUID))
+    return _as_key(value) if is_plain else None
+
+
+def _as_key(value: object) -> str | None:
+    # Some databases store a UUID without its hyphens.
+    return str(value).replace("-", "").lower() if isinstance(value, int | str | UUID) else None
+
+
+def _may_select(sql: str, column: Any) -> bool:
+    return not isinstance(column, Column) or re.search(rf"(?<!\w){re.escape(column.name.lower())}(?!\w)", sql) is not None
+
+
 def _comparable(state: Any, name: str, value: Any) -> object:
     """Return a column's value, or the IDs of the related objects."""
     if (relationship := state.mapper.relationships.get(name)) is None:
@@ -151,7 +198,10 @@ def _comparable(state: Any, name: str, value: Any) -> object:
 
 
 def _equals(state: Any, name: str, comparable: object) -> bool:
-    try:
-        return bool(_comparable(state, name, state.dict[name]) == comparable)
-    except Exception:  # NumPy's arrays, for example, have no truth value.
-        return False
+    with suppress(Exception):
+        if _comparable(state, name, state.dict[name]) == comparable:
+            return True
+    # A custom type may have no `__eq__`, or like NumPy's arrays one without a truth value.
+    with suppress(Exception):
+        return pickle.dumps(deepcopy(_comparable(state, name, state.dict[name]))) == pickle.dumps(comparable)
+    return False

@@ -6,12 +6,13 @@ An operation is blocking code, which an AsyncSession runs with `run_sync`. There
 import asyncio
 import contextlib
 import gc
+import uuid
 import weakref
 from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
-from quorlock import _sqlalchemy_warnings
+from quorlock import _sqlalchemy_refresh, _sqlalchemy_warnings
 from quorlock.sql import claim_fence, claim_fence_async, fenced_transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -89,6 +90,12 @@ def row_lock(session, wallet, purchase, load):
     session.scalar(sa.select(sa.func.count(Wallet.id)))
     session.add(Purchase(id=3, amount=0))  # The query begins with an autoflush.
     return without_io(session, load(session), "spent")
+
+
+@operation(5, blocking=6, during=SPEND)
+def row_lock_after_an_update_statement(session, wallet, *_):
+    session.execute(sa.update(Wallet).values(spent=Wallet.spent + 5))
+    return session.scalar(WALLET.with_for_update()).spent
 
 
 @operation(1, during=SPEND, query=WALLET.options(orm.defer(Wallet.spent)))
@@ -312,6 +319,45 @@ def test_update_returning_needs_populate_existing_as_in_a_plain_transaction(in_s
             await session.scalar(update.execution_options(populate_existing=True))
             assert wallet.spent == 1
 
+    in_session(body)
+
+
+class Money:
+    """It has no `__eq__`."""
+
+    def __init__(self, cents):
+        self.cents = cents
+
+
+class Price(sa.TypeDecorator):
+    impl, cache_ok = sa.Integer, True
+
+    def process_bind_param(self, value, dialect):
+        return value.cents
+
+    def process_result_value(self, value, dialect):
+        return Money(value)
+
+
+@on_databases()
+@pytest.mark.parametrize(("kind", "key"), [(sa.Integer, int), (sa.String(9), "Key-{}".format), (sa.Uuid, lambda number: uuid.UUID(int=number))])
+def test_a_query_refreshes_only_the_objects_and_columns_that_it_returns(kind, key, engine, in_session, leases, monkeypatch):
+    class Entry(orm.declarative_base()):
+        __tablename__ = "ledger"
+        id, price, note = sa.Column(kind, primary_key=True), sa.Column(Price), sa.Column(sa.Text)
+
+    async def body(session):
+        session.add_all(entries := [Entry(id=key(number), price=Money(0), note="") for number in range(1, 20)])
+        await session.commit()
+        async with fenced_transaction(session, leases[1]):
+            await session.execute(Entry.__table__.update().values(price=Money(1)))
+            sa.event.listen(Entry, "refresh", lambda _, __, names: refreshed.extend(names))
+            monkeypatch.setattr(_sqlalchemy_refresh, "_equals", lambda state, *more: compared.add(state) or equals(state, *more))
+            await session.scalar(sa.select(Entry).where(Entry.id == key(1)).options(orm.load_only(Entry.price)).with_for_update())
+            assert (entries[0].price.cents, refreshed, len(compared)) == (1, ["price"], 1)
+
+    refreshed, compared, equals = [], set(), _sqlalchemy_refresh._equals
+    Entry.metadata.create_all(engine)
     in_session(body)
 
 
