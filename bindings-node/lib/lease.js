@@ -21,11 +21,11 @@ let markInUse
 const NATIVE = Symbol.for('quorlock.nativeLease')
 
 /** @type {(value: any) => boolean} */
-const isLease = (value) => value?.[NATIVE] instanceof addon.Lease
+const isLease = (value) => value?.constructor?.[NATIVE]?.(value) instanceof addon.Lease
 
 /** @type {(within: any) => object | undefined} */
 function nativeOf(within) {
-  if (within === undefined || isLease(within)) return within?.[NATIVE]
+  if (within === undefined || isLease(within)) return within?.constructor[NATIVE](within)
   throw invalid('within', within, 'must be a lease')
 }
 
@@ -53,8 +53,8 @@ class Lease {
     }
   }
 
-  get [NATIVE]() {
-    return #native in this ? this.#native : undefined
+  static [NATIVE](lease) {
+    return #native in lease ? lease.#native : undefined
   }
 
   get name() {
