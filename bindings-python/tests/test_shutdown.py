@@ -380,7 +380,7 @@ def test_leaving_the_clients_block_names_the_callers_leases_that_it_waits_for(ur
         lease = client.acquire("blocking")
         pool.submit(client.close, drain=30)
         draining(client)
-        pool.submit(lambda: (until(warnings, 30), lease.release()))
+        pool.submit(until, warnings, 30).add_done_callback(lambda _: lease.release())
 
     async def main():
         async with asyncio.TaskGroup() as group, AsyncClient(url) as client:
