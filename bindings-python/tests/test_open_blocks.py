@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, ExitStack, suppress
 
 import pytest
 
-from quorlock import AsyncClient, LockLostError
+from quorlock import AsyncClient, DeadlockError, LockBusyError, LockLostError
 
 
 class Wrapper:
@@ -244,5 +244,60 @@ def test_async_with_and_direct_calls_in_one_function_end_their_own_blocks(url):
             async with semaphore as managed:
                 await semaphore.__aexit__(None, None, None)
                 assert (managed.held, direct.held) == (True, False)
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("kind", ["lock", "election", "campaign", "run_once", "scheduled"])
+def test_an_eager_task_is_not_in_the_block_of_its_creator(url, kind):
+    async def main():
+        # Python 3.11 has only ordinary tasks.
+        asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", None))
+        async with AsyncClient(url, wait=30) as client:
+
+            async def under(body):
+                if kind in ("lock", "campaign"):
+                    async with client.lock("a") if kind == "lock" else client.election("a").campaign() as lease:
+                        return await body(lease)
+                scheduled = client.scheduled("a", every=60).again()
+                job = {"election": client.election("a"), "run_once": client.run_once("a", keep=0), "scheduled": scheduled}
+                return await job[kind].run(body)
+
+            async def follow_up(_):
+                order.append("follow-up")
+
+            async def first(_):
+                group.create_task(under(follow_up))
+                with pytest.raises(DeadlockError):
+                    await under(follow_up)
+                order.append("first")
+
+            async with asyncio.TaskGroup() as group:
+                await under(first)
+
+    order = []
+    asyncio.run(main())
+    assert order == ["first", "follow-up"]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_busy_mentions_the_leases_that_are_kept_after_a_direct_exit(client, url, is_async):
+    async def main():
+        async with AsyncClient(url) as async_client:
+            permits = (async_client if is_async else client).semaphore("a", 2, wait=0)
+
+            async def before_request():
+                return await permits.__aenter__() if is_async else permits.__enter__()
+
+            async def after_request():
+                return await permits.__aexit__(None, None, None) if is_async else permits.__exit__(None, None, None)
+
+            await before_request()
+            await before_request()
+            for is_kept in (False, True):
+                with pytest.raises(LockBusyError) as busy:
+                    await before_request()
+                assert ("keeps 1 of its leases" in str(getattr(busy.value, "__notes__", ""))) == is_kept
+                await after_request()
 
     asyncio.run(main())

@@ -19,6 +19,7 @@ from threading import get_ident
 from types import CodeType, FrameType
 from typing import TYPE_CHECKING
 
+from ._lazy_asyncio import asyncio
 from ._thread_context import inherited
 
 if TYPE_CHECKING:
@@ -114,7 +115,20 @@ def around(only: FrameType | None = None) -> list[int]:
     return found
 
 
+async def around_task() -> list[int]:
+    """Like `around`, for a task. An eager task runs on the stack of its creator until it first suspends, but is not in its blocks."""
+    found = around()
+    if sys.version_info >= (3, 12) and found and found[0] != SOME_BLOCK:
+        await asyncio.sleep(0)
+        return around()
+    return found
+
+
+def context_leases() -> "list[BaseLease]":
+    """Return the leases that the caller's context remembers."""
+    return [lease for entry in _held.get() if (lease := entry[0]()) is not None and (entry[1] == get_ident() or _is_passed_on(entry))]
+
+
 def own_leases(*, bare: bool = False, task: object = None) -> "list[Lease]":
     """Return the leases of the context's blocks that this thread and `task` have entered. With `bare`, return all of its leases."""
-    leases = [lease for entry in _held.get() if (lease := entry[0]()) is not None and (entry[1] == get_ident() or _is_passed_on(entry))]
-    return [lease._native for lease in leases if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]
+    return [lease._native for lease in context_leases() if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]

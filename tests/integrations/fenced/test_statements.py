@@ -61,7 +61,7 @@ def test_claims_do_not_evict_asyncpgs_statement_cache(database_url, locks):
         return prepared
 
     prepared = asyncio.run(main())
-    assert "SELECT balance FROM account" in prepared and len(prepared) == 3
+    assert "SELECT balance FROM account" in prepared and len(prepared) == 4
 
 
 @on_databases("postgresql")
@@ -77,3 +77,13 @@ def test_psycopg_prepares_nothing_that_a_pooler_would_have_to_follow(connect, ot
         with fenced_transaction(db, leases[1]):
             pass
     assert run(db, "SELECT statement FROM pg_prepared_statements") == []
+
+
+@on_databases("postgresql")
+def test_psycopg_prepares_nothing_behind_sqlalchemy_either(engine, leases):
+    with engine.connect() as db:
+        driver = db.connection.driver_connection
+        for _ in range(2 * (threshold := driver.prepare_threshold)):
+            with fenced_transaction(db, leases[1]):
+                pass
+        assert (run(driver, "SELECT statement FROM pg_prepared_statements"), driver.prepare_threshold) == ([], threshold)
