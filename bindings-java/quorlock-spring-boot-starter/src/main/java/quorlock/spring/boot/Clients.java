@@ -15,6 +15,7 @@ import org.springframework.boot.context.properties.bind.UnboundConfigurationProp
 import org.springframework.boot.context.properties.bind.handler.NoUnboundElementsBindHandler;
 import org.springframework.boot.context.properties.source.UnboundElementsSourceFilter;
 import org.springframework.core.env.Environment;
+import org.springframework.core.io.ResourceLoader;
 import quorlock.Client;
 import quorlock.ClientBuilder;
 import quorlock.InvalidArgumentException;
@@ -26,7 +27,7 @@ final class Clients {
 
     private Clients() {}
 
-    static Client create(QuorlockProperties properties, Environment environment) {
+    static Client create(QuorlockProperties properties, Environment environment, ResourceLoader resources) {
         Binder binder = Binder.get(environment);
         refuseUnknownProperties(binder);
         String url = String.join(",", Objects.requireNonNullElse(properties.url(), List.of())).strip();
@@ -47,13 +48,19 @@ final class Clients {
         set(properties.keepFence(), builder::keepFence);
         set(properties.restartGuard(), builder::restartGuard);
         set(properties.confirmReplicas(), builder::confirmReplicas);
-        set(properties.caFile(), builder::caFile);
-        set(properties.clientCert(), builder::clientCert);
-        set(properties.clientKey(), builder::clientKey);
         set(properties.tlsVerify(), builder::tlsVerify);
         set(properties.username(), builder::username);
         set(properties.password(), builder::password);
-        set(properties.passwordFile(), file -> builder.passwordFile(Path.of(file)));
+        FileProperties files = new FileProperties(resources);
+        files.set("ca-file", properties.caFile(), builder::caFile, builder::caFile);
+        files.set("client-cert", properties.clientCert(), builder::clientCert, builder::clientCert);
+        files.set("client-key", properties.clientKey(), builder::clientKey, builder::clientKey);
+        files.set("password-file", properties.passwordFile(), path -> builder.passwordFile(Path.of(path)), content -> {
+            if (properties.password() != null) {
+                throw new InvalidArgumentException("set only one of quorlock.password and quorlock.password-file");
+            }
+            builder.password(content.replaceAll("^\\uFEFF|[\\r\\n]+$", ""));
+        });
         return builder.build();
     }
 

@@ -48,8 +48,8 @@ public class QuorlockAutoConfiguration {
 
     @Bean
     @ConditionalOnMissingBean
-    Client quorlockClient(QuorlockProperties properties, Environment environment) {
-        Client client = Clients.create(properties, environment);
+    Client quorlockClient(QuorlockProperties properties, ApplicationContext context) {
+        Client client = Clients.create(properties, context.getEnvironment(), context);
         LogFactory.getLog("quorlock").info("locks are stored on " + client.addresses());
         return client;
     }

@@ -23,13 +23,13 @@ import quorlock.InvalidArgumentException;
  * @param keepFence How long Redis retains the fencing token of a short, uncontended lock. Defaults to 1h.
  * @param restartGuard Whether a recently restarted server is kept from voting. Defaults to true on a quorum.
  * @param confirmReplicas How many Redis replicas must confirm an acquire or renewal. Defaults to 0.
- * @param caFile Certificates to trust for TLS, as a path or PEM content. Defaults to the system's CAs.
- * @param clientCert Client certificate, as a path or PEM content.
- * @param clientKey Client certificate's private key, as a path or PEM content.
+ * @param caFile Certificates to trust for TLS, as a path, a classpath: or file: location, or PEM content. Defaults to the system's CAs.
+ * @param clientCert Client certificate, as a path, a classpath: or file: location, or PEM content.
+ * @param clientKey Client certificate's private key, as a path, a classpath: or file: location, or PEM content.
  * @param tlsVerify Whether to verify the server's certificate. Defaults to true.
  * @param username User to log in as. Defaults to the URL's.
  * @param password Password, without escaping.
- * @param passwordFile File with a password that rotates.
+ * @param passwordFile File with a password that rotates, as a path, or a classpath: or file: location.
  * @param drain How long holders may take to finish when the application shuts down.
  * @param fence Options of fenced transactions.
  * @param shedlock Options of the ShedLock provider.
