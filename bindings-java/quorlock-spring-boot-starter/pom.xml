@@ -97,6 +97,12 @@
       <version>7.10.1</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.mockito</groupId>
+      <artifactId>mockito-core</artifactId>
+      <version>5.17.0</version>
+      <scope>provided</scope>
+    </dependency>
 
     <!-- Spring's annotations refer to it. -->
     <dependency>

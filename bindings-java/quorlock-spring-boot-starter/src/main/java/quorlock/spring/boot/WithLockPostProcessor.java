@@ -147,7 +147,7 @@ final class WithLockPostProcessor implements SmartInstantiationAwareBeanPostProc
             Object bean = beans.getSingleton(name);
             if (bean == null && type != null) {
                 methodsOf(ClassUtils.getUserClass(type));
-            } else if (bean != null && !isProtected(bean) && !methodsOf(bean).isEmpty()) {
+            } else if (bean != null && !isProtected(bean) && !methodsOf(bean).isEmpty() && !Mocks.isMock(bean)) {
                 throw new IllegalStateException("cannot protect the @WithLock methods of the bean " + name + ": it was created before"
                         + " Spring could proxy it, probably because a BeanPostProcessor depends on it; inject it there with @Lazy");
             }
