@@ -1,6 +1,7 @@
 package quorlock.spring.boot;
 
 import java.util.List;
+import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 import quorlock.Lease;
 import quorlock.Lock;
@@ -19,6 +20,7 @@ final class LockedCall implements AutoCloseable {
     final @Nullable LockedTransaction callers = LockedTransaction.current();
 
     private final @Nullable LockedCall outer = INNERMOST.get();
+    private final CurrentLease.Binding binding;
 
     /** Whether the method has returned in a fenced transaction. */
     boolean hasReturnedFenced;
@@ -30,6 +32,7 @@ final class LockedCall implements AutoCloseable {
         this.names = names;
         this.lock = lock;
         this.lease = lease;
+        binding = CurrentLease.bind(lease);
     }
 
     static LockedCall enter(LockedMethod method, List<String> names, Lock lock, Lease lease) {
@@ -39,11 +42,7 @@ final class LockedCall implements AutoCloseable {
     }
 
     static LockedCall innermost() {
-        LockedCall call = INNERMOST.get();
-        if (call == null) {
-            throw new IllegalStateException("the current thread is not in a @WithLock method; a call on `this` takes no lock");
-        }
-        return call;
+        return Objects.requireNonNull(INNERMOST.get());
     }
 
     /** Returns whether a call further out holds the same locks. */
@@ -58,6 +57,7 @@ final class LockedCall implements AutoCloseable {
 
     @Override
     public void close() {
+        binding.close();
         if (outer == null) {
             INNERMOST.remove();
         } else {
