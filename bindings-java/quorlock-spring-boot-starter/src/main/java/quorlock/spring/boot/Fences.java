@@ -37,7 +37,7 @@ final class Fences {
             outdated.forEach(entities -> entities.refuseChanges(call.method));
             Connection connection = DataSourceUtils.getConnection(database);
             try {
-                Sql.claimFence(connection, call.lease, options.waitTime(), options.idleTimeout());
+                send(call, connection);
             } finally {
                 DataSourceUtils.releaseConnection(connection, database);
             }
@@ -47,6 +47,15 @@ final class Fences {
             String task = "fencing the transaction of " + call.method;
             throw Objects.requireNonNullElseGet(
                     new SQLExceptionSubclassTranslator().translate(task, null, error), () -> new UncategorizedSQLException(task, null, error));
+        }
+    }
+
+    private void send(LockedCall call, Connection connection) throws SQLException {
+        if (Databases.isInMemoryH2(connection)) {
+            call.method.warnOnce("takes its lock, but is not fenced on an in-memory H2 database: use that only in tests");
+            call.lease.ensureHeld();
+        } else {
+            Sql.claimFence(connection, call.lease, options.waitTime(), options.idleTimeout());
         }
     }
 

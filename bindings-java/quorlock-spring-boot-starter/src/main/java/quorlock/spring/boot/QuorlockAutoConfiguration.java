@@ -1,6 +1,7 @@
 package quorlock.spring.boot;
 
 import io.micrometer.core.instrument.binder.MeterBinder;
+import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Collections;
@@ -73,6 +74,11 @@ public class QuorlockAutoConfiguration {
     SmartInitializingSingleton quorlockFenceTable(DataSource dataSource) {
         return () -> {
             try {
+                try (Connection connection = dataSource.getConnection()) {
+                    if (Databases.isInMemoryH2(connection)) {
+                        return;
+                    }
+                }
                 Sql.createFenceTable(dataSource);
             } catch (SQLException error) {
                 throw new IllegalStateException("cannot create the table quorlock_fences", error);
