@@ -103,6 +103,18 @@
       <version>5.17.0</version>
       <scope>provided</scope>
     </dependency>
+    <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis</artifactId>
+      <version>3.5.19</version>
+      <scope>provided</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis-spring</artifactId>
+      <version>3.0.5</version>
+      <scope>provided</scope>
+    </dependency>
 
     <!-- Spring's annotations refer to it. -->
     <dependency>

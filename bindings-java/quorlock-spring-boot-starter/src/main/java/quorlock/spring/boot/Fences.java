@@ -33,7 +33,8 @@ final class Fences {
         try {
             DataSource database = dataSource(call.method);
             // A second claim is still sent, because a rollback to a savepoint may have undone the first.
-            List<Entities> outdated = transaction.beforeClaim(call, database) ? List.of() : Entities.inTransaction();
+            boolean isFirst = !transaction.beforeClaim(call, database);
+            List<Entities> outdated = isFirst ? Entities.inTransaction() : List.of();
             outdated.forEach(entities -> entities.refuseChanges(call.method));
             Connection connection = DataSourceUtils.getConnection(database);
             try {
@@ -42,6 +43,9 @@ final class Fences {
                 DataSourceUtils.releaseConnection(connection, database);
             }
             transaction.afterClaim(call, database);
+            if (isFirst) {
+                MyBatisSessions.clearCaches();
+            }
             outdated.forEach(entities -> entities.refresh(call.method, arguments, transaction));
         } catch (SQLException error) {
             String task = "fencing the transaction of " + call.method;
