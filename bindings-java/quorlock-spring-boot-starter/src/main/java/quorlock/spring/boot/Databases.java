@@ -12,6 +12,12 @@ final class Databases {
         return product(connection).equals("H2") && connection.getMetaData().getURL().startsWith("jdbc:h2:mem:");
     }
 
+    static boolean isMySqlAtRepeatableRead(Connection connection) throws SQLException {
+        String product = product(connection);
+        return (product.equals("MySQL") || product.equals("MariaDB"))
+                && connection.getTransactionIsolation() == Connection.TRANSACTION_REPEATABLE_READ;
+    }
+
     private static String product(Connection connection) throws SQLException {
         return connection.getMetaData().getDatabaseProductName();
     }

@@ -38,6 +38,10 @@ final class Fences {
             outdated.forEach(entities -> entities.refuseChanges(call.method));
             Connection connection = DataSourceUtils.getConnection(database);
             try {
+                if (isFirst && transaction.equals(call.callers) && !call.isNested() && Databases.isMySqlAtRepeatableRead(connection)) {
+                    call.method.warnOnce("joins its caller's transaction at REPEATABLE READ. If the caller has read anything, most calls fail"
+                            + " with ConflictException under load: put @WithLock on the method that begins the transaction");
+                }
                 send(call, connection);
             } finally {
                 DataSourceUtils.releaseConnection(connection, database);
