@@ -8,6 +8,7 @@ import java.util.Collection;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.stream.IntStream;
 import org.hibernate.Hibernate;
@@ -19,6 +20,8 @@ import org.hibernate.persister.collection.CollectionPersister;
 import org.hibernate.type.CollectionType;
 import org.hibernate.type.CompositeType;
 import org.hibernate.type.Type;
+import org.hibernate.type.descriptor.java.JavaType;
+import org.hibernate.type.descriptor.java.spi.FormatMapperBasedJavaType;
 import org.jspecify.annotations.Nullable;
 
 /** Copies the value of an entity's property into a form that {@code equals} compares by what the database stores. */
@@ -27,12 +30,24 @@ record Contents(SessionImplementor session) {
     private record Basic(Type type, Object value) {
         @Override
         public boolean equals(@Nullable Object other) {
-            return other instanceof Basic basic && type.isEqual(value, basic.value);
+            return other instanceof Basic basic
+                    && (type.isEqual(value, basic.value) || (document() != null && Objects.equals(document(), basic.document())));
         }
 
         @Override
         public int hashCode() {
-            return type.getHashCode(value);
+            return document() == null ? type.getHashCode(value) : 0;
+        }
+
+        /** Returns the text of a JSON or XML value, whose class may have no {@code equals}. */
+        private @Nullable String document() {
+            return type instanceof JdbcMapping column && column.getJavaTypeDescriptor() instanceof FormatMapperBasedJavaType<?> format
+                    ? text(format) : null;
+        }
+
+        @SuppressWarnings("unchecked")
+        private <T> String text(JavaType<T> format) {
+            return format.toString((T) value);
         }
     }
 
