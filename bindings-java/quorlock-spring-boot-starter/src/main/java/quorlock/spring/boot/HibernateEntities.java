@@ -2,6 +2,7 @@ package quorlock.spring.boot;
 
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityNotFoundException;
+import jakarta.persistence.LockModeType;
 import jakarta.persistence.PersistenceException;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -10,11 +11,13 @@ import java.util.Objects;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.hibernate.CacheMode;
 import org.hibernate.FlushMode;
 import org.hibernate.Session;
 import org.hibernate.SessionEventListener;
 import org.hibernate.UnresolvableObjectException;
+import org.hibernate.dialect.MySQLDialect;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.jspecify.annotations.Nullable;
@@ -49,7 +52,7 @@ final class HibernateEntities implements Entities {
         return session.isTransactionInProgress();
     }
 
-    /** Leaves out new entities, which nobody else can have changed. */
+    /** Leaves out the new entities that are not inserted yet. */
     private List<LoadedEntity> loaded() {
         return Arrays.stream(session.getPersistenceContextInternal().reentrantSafeEntityEntries())
                 .filter(it -> it.getValue().isExistsInDatabase())
@@ -65,7 +68,7 @@ final class HibernateEntities implements Entities {
     @Override
     public void refuseChanges(LockedMethod method) {
         for (LoadedEntity entity : loaded()) {
-            entity.change().ifPresent(change -> {
+            entity.change().filter(change -> !entity.isCurrent()).ifPresent(change -> {
                 throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
                         + entity.entry().getEntityName() + " was loaded and changed before the claim (" + change + "): change it inside"
                         + " the method; if this lock does not protect it, flush first");
@@ -98,32 +101,64 @@ final class HibernateEntities implements Entities {
                     + " that is deleted or hidden by a restriction, and it was changed afterwards");
         }
         // Both calls cascade: the eviction perhaps to an entity that still exists, and the refresh to a deleted one.
-        if (!differences.existing.stream().allMatch(entity -> session.contains(entity.instance()))) {
+        if (!Stream.concat(differences.same.stream(), differences.outdated.stream()).allMatch(entity -> session.contains(entity.instance()))) {
             throw conflict(method, "an entity that was loaded before the claim has been deleted");
         }
         try {
-            differences.outdated.forEach(entity -> session.refresh(entity.instance()));
+            differences.outdated.forEach(this::reload);
         } catch (EntityNotFoundException | UnresolvableObjectException deleted) {
             throw conflict(method, "an entity that was loaded before the claim has been deleted");
+        }
+        for (LoadedEntity entity : differences.newer) {
+            if (entity.isRefreshedOrEvicted()) {
+                throw conflict(method, "the refresh of an outdated entity has cascaded to a changed or locked " + entity.entry().getEntityName());
+            }
         }
         guards.forEach(Runnable::run);
     }
 
-    private record Differences(List<LoadedEntity> deleted, List<LoadedEntity> existing, List<LoadedEntity> outdated) {}
+    private void reload(LoadedEntity entity) {
+        if (needsLockingRead(entity)) {
+            session.refresh(entity.instance(), entity.rowLock());
+        } else {
+            session.refresh(entity.instance());
+        }
+    }
+
+    /** At MySQL's REPEATABLE READ, a locking read returns the newest row, but a plain one returns the older snapshot. */
+    private boolean needsLockingRead(LoadedEntity entity) {
+        return entity.rowLock() != LockModeType.NONE && session.getJdbcServices().getDialect() instanceof MySQLDialect;
+    }
+
+    /** The {@code newer} entities are ahead of what a refresh would read. */
+    private record Differences(List<LoadedEntity> deleted, List<LoadedEntity> same, List<LoadedEntity> outdated, List<LoadedEntity> newer) {}
 
     /** Loads the entities again in a second session on the same connection. */
     private Differences compare(List<LoadedEntity> loaded) {
-        Differences found = new Differences(new ArrayList<>(), new ArrayList<>(), new ArrayList<>());
+        Differences found = new Differences(new ArrayList<>(), new ArrayList<>(), new ArrayList<>(), new ArrayList<>());
+        List<LoadedEntity> locked = new ArrayList<>();
         try (Session current = ((Session) session).sessionWithOptions().connection().openSession()) {
             current.setCacheMode(CacheMode.IGNORE);
             current.setHibernateFlushMode(FlushMode.MANUAL);
             loaded.stream().collect(Collectors.groupingBy(LoadedEntity::persister)).forEach((type, entities) -> prefetch(current, type, entities));
             for (LoadedEntity entity : loaded) {
-                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId());
-                (row == null ? found.deleted : found.existing).add(entity);
-                if (row != null && entity.differsFrom(row)) {
-                    found.outdated.add(entity);
+                if (entity.isCurrent() && (entity.isPartlyInserted() || entity.change().isPresent())) {
+                    found.newer.add(entity);
+                    continue;
                 }
+                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId());
+                boolean differs = row == null || entity.differsFrom(row);
+                if (differs && needsLockingRead(entity)) {
+                    locked.add(entity);
+                } else {
+                    (row == null ? found.deleted : differs ? found.outdated : found.same).add(entity);
+                }
+            }
+            // These come last, so that no plain refresh cascades to them afterwards.
+            for (LoadedEntity entity : locked) {
+                current.clear();
+                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId(), entity.rowLock());
+                (row == null ? found.deleted : entity.differsFrom(row) ? found.outdated : found.newer).add(entity);
             }
         }
         return found;

@@ -1,11 +1,13 @@
 package quorlock.spring.boot;
 
+import jakarta.persistence.LockModeType;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.Hibernate;
+import org.hibernate.LockMode;
 import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.CollectionEntry;
@@ -25,6 +27,50 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
 
     EntityPersister persister() {
         return entry.getPersister();
+    }
+
+    /** Returns whether this transaction has inserted or updated the row. Hibernate does not record which. */
+    boolean isWritten() {
+        return entry.getLockMode() == LockMode.WRITE;
+    }
+
+    /** Returns the row lock that the program has asked Hibernate for, or {@code NONE}. */
+    LockModeType rowLock() {
+        return switch (entry.getLockMode()) {
+            case PESSIMISTIC_READ -> LockModeType.PESSIMISTIC_READ;
+            case PESSIMISTIC_WRITE, PESSIMISTIC_FORCE_INCREMENT, UPGRADE_NOWAIT, UPGRADE_SKIPLOCKED -> LockModeType.PESSIMISTIC_WRITE;
+            default -> LockModeType.NONE;
+        };
+    }
+
+    /**
+     * Returns whether the entity cannot be outdated. A row lock alone does not prove that, because it may have followed the lookup. The
+     * transaction must also have checked the version, or written all columns. Neither covers a collection that it has read.
+     */
+    boolean isCurrent() {
+        boolean hasCurrentRow = persister().isVersioned()
+                ? isWritten() || rowLock() != LockModeType.NONE
+                : isWritten() && (!hasDynamicUpdate() || isPartlyInserted());
+        return hasCurrentRow
+                && parts().noneMatch(part -> part.value instanceof PersistentCollection<?> it && it.wasInitialized() && !it.isDirectlyAccessible());
+    }
+
+    @SuppressWarnings("deprecation") // Hibernate 6 has no replacement.
+    private boolean hasDynamicUpdate() {
+        return persister().getEntityMetamodel().isDynamicUpdate();
+    }
+
+    /** With an IDENTITY key, Hibernate inserts a new entity immediately, but its collections only at the next flush. */
+    boolean isPartlyInserted() {
+        Object[] stored = entry.getLoadedState();
+        return isWritten() && stored != null && parts(stored)
+                .map(part -> part.value instanceof PersistentCollection<?> it ? session.getPersistenceContextInternal().getCollectionEntry(it) : null)
+                .anyMatch(collection -> collection != null && collection.getLoadedPersister() == null);
+    }
+
+    /** A refresh replaces Hibernate's entry, and an eviction removes it. */
+    boolean isRefreshedOrEvicted() {
+        return !entry.equals(session.getPersistenceContextInternal().getEntry(instance));
     }
 
     /** Returns a description of the first unflushed change. */
@@ -61,7 +107,10 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
 
     /** Returns the values of all properties, including those of embedded objects. */
     Stream<Part> parts() {
-        Object[] values = persister().getValues(instance);
+        return parts(persister().getValues(instance));
+    }
+
+    private Stream<Part> parts(Object[] values) {
         return IntStream.range(0, values.length).boxed().flatMap(i -> parts(persister().getPropertyTypes()[i], values[i]));
     }
 
