@@ -27,7 +27,7 @@ interface Entities {
     /** Throws if an entity has a change that is based on what was read before the claim. */
     void refuseChanges(LockedMethod method);
 
-    void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction);
+    void refresh(LockedCall call, @Nullable Object[] arguments, LockedTransaction transaction);
 
     void flush();
 
@@ -73,7 +73,7 @@ interface Entities {
         }
 
         @Override
-        public void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction) {}
+        public void refresh(LockedCall call, @Nullable Object[] arguments, LockedTransaction transaction) {}
 
         @Override
         public void flush() {}

@@ -50,7 +50,7 @@ final class Fences {
             if (isFirst) {
                 MyBatisSessions.clearCaches();
             }
-            outdated.forEach(entities -> entities.refresh(call.method, arguments, transaction));
+            outdated.forEach(entities -> entities.refresh(call, arguments, transaction));
         } catch (SQLException error) {
             String task = "fencing the transaction of " + call.method;
             throw Objects.requireNonNullElseGet(

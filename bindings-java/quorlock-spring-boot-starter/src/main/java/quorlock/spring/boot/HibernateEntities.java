@@ -18,6 +18,7 @@ import org.hibernate.Session;
 import org.hibernate.SessionEventListener;
 import org.hibernate.UnresolvableObjectException;
 import org.hibernate.dialect.MySQLDialect;
+import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.jspecify.annotations.Nullable;
@@ -77,15 +78,36 @@ final class HibernateEntities implements Entities {
     }
 
     @Override
-    public void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction) {
+    public void refresh(LockedCall call, @Nullable Object[] arguments, LockedTransaction transaction) {
         if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
-            method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
+            call.method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
                     + " update: pass its ID, and load it inside the method");
         }
         List<LoadedEntity> loaded = loaded();
         if (!loaded.isEmpty()) {
-            translated(() -> refresh(method, loaded, transaction));
+            List<Runnable> versionChecks =
+                    loaded.stream().filter(entity -> entity.persister().isVersioned()).map(entity -> checkVersion(call, entity)).toList();
+            translated(() -> refresh(call.method, loaded, transaction));
+            versionChecks.forEach(Runnable::run);
         }
+    }
+
+    /** Returns what to run after the refresh. If the method does not write an entity, its version probably protects the caller's write. */
+    private Runnable checkVersion(LockedCall call, LoadedEntity entity) {
+        Object before = entity.version();
+        return () -> {
+            Object refreshed = entity.version();
+            if (Objects.equals(before, refreshed)) {
+                return;
+            }
+            EntityEntry entry = session.getPersistenceContextInternal().getEntry(entity.instance());
+            call.afterFlush.add(() -> {
+                if (entry.isExistsInDatabase() && Objects.equals(refreshed, entity.version())) {
+                    call.method.warnOnce("has refreshed the @Version of an outdated " + entity.entry().getEntityName() + ", so optimistic"
+                            + " locking no longer protects what its caller has checked: take the lock before the first read, or check again");
+                }
+            });
+        };
     }
 
     private void refresh(LockedMethod method, List<LoadedEntity> loaded, LockedTransaction transaction) {

@@ -29,6 +29,10 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
         return entry.getPersister();
     }
 
+    @Nullable Object version() {
+        return persister().getVersion(instance);
+    }
+
     /** Returns whether this transaction has inserted or updated the row. Hibernate does not record which. */
     boolean isWritten() {
         return entry.getLockMode() == LockMode.WRITE;

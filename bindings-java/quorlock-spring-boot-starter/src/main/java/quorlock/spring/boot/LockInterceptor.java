@@ -35,7 +35,9 @@ final class LockInterceptor implements MethodInterceptor {
             throw invalid;
         }
         try (call) {
-            return invocation.proceed();
+            Object result = invocation.proceed();
+            call.afterFlush.forEach(Runnable::run);
+            return result;
         }
     }
 

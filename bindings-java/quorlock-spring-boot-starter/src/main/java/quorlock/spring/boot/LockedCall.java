@@ -1,5 +1,6 @@
 package quorlock.spring.boot;
 
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import org.jspecify.annotations.Nullable;
@@ -18,6 +19,9 @@ final class LockedCall implements AutoCloseable {
 
     /** The transaction that was open before the call. */
     final @Nullable LockedTransaction callers = LockedTransaction.current();
+
+    /** What to run once the method has returned, and its changes are flushed or committed. */
+    final List<Runnable> afterFlush = new ArrayList<>();
 
     private final @Nullable LockedCall outer = INNERMOST.get();
     private final CurrentLease.Binding binding;
