@@ -72,7 +72,7 @@ final class ClaimInterceptor implements MethodInterceptor {
                     + " set fenced = true, or take the lock before that transaction begins");
         } else if (Entities.ofThread().stream().anyMatch(Entities::areLoaded)) {
             call.method.warnOnce("may see outdated entities, because the thread's EntityManager has loaded some before the lock was"
-                    + " acquired: set fenced = true, which refreshes them, or set spring.jpa.open-in-view=false");
+                    + " acquired. Writing them loses updates: set fenced = true, or set spring.jpa.open-in-view=false");
         }
     }
 }

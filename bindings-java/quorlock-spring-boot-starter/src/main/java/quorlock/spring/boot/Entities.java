@@ -24,10 +24,10 @@ interface Entities {
 
     boolean areLoaded();
 
-    /** Throws if an entity has a change that is based on what was read before the claim. */
-    void refuseChanges(LockedMethod method);
+    /** Throws if an entity was loaded before the claim, and either has a change or must not be refreshed. */
+    void check(LockedMethod method, @Nullable Object[] arguments, boolean mayRefresh);
 
-    void refresh(LockedCall call, @Nullable Object[] arguments, LockedTransaction transaction);
+    void refresh(LockedCall call, LockedTransaction transaction);
 
     void flush();
 
@@ -68,12 +68,12 @@ interface Entities {
         }
 
         @Override
-        public void refuseChanges(LockedMethod method) {
+        public void check(LockedMethod method, @Nullable Object[] arguments, boolean mayRefresh) {
             throw new IllegalTransactionStateException(method + " has fenced = true, which supports only Hibernate as the JPA provider");
         }
 
         @Override
-        public void refresh(LockedCall call, @Nullable Object[] arguments, LockedTransaction transaction) {}
+        public void refresh(LockedCall call, LockedTransaction transaction) {}
 
         @Override
         public void flush() {}

@@ -35,7 +35,8 @@ final class Fences {
             // A second claim is still sent, because a rollback to a savepoint may have undone the first.
             boolean isFirst = !transaction.beforeClaim(call, database);
             List<Entities> outdated = isFirst ? Entities.inTransaction() : List.of();
-            outdated.forEach(entities -> entities.refuseChanges(call.method));
+            boolean mayRefresh = options.loadedEntities() != QuorlockProperties.LoadedEntities.REFUSE;
+            outdated.forEach(entities -> entities.check(call.method, arguments, mayRefresh));
             Connection connection = DataSourceUtils.getConnection(database);
             try {
                 if (isFirst && transaction.equals(call.callers) && !call.isNested() && Databases.isMySqlAtRepeatableRead(connection)) {
@@ -50,7 +51,9 @@ final class Fences {
             if (isFirst) {
                 MyBatisSessions.clearCaches();
             }
-            outdated.forEach(entities -> entities.refresh(call, arguments, transaction));
+            if (mayRefresh) {
+                outdated.forEach(entities -> entities.refresh(call, transaction));
+            }
         } catch (SQLException error) {
             String task = "fencing the transaction of " + call.method;
             throw Objects.requireNonNullElseGet(

@@ -67,8 +67,18 @@ final class HibernateEntities implements Entities {
     }
 
     @Override
-    public void refuseChanges(LockedMethod method) {
+    public void check(LockedMethod method, @Nullable Object[] arguments, boolean mayRefresh) {
+        if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
+            method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
+                    + " update: pass its ID, and load it inside the method");
+        }
         for (LoadedEntity entity : loaded()) {
+            if (!mayRefresh && !(entity.isWritten() && entity.isCurrent())) {
+                throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
+                        + entity.entry().getEntityName() + " was loaded before the claim (quorlock.fence.loaded-entities=refuse): put"
+                        + " @WithLock(fenced = true) on the method that begins the transaction, with a list of names if it needs several locks,"
+                        + " and read inside it. If the request has loaded the entity earlier, set spring.jpa.open-in-view=false");
+            }
             entity.change().filter(change -> !entity.isCurrent()).ifPresent(change -> {
                 throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
                         + entity.entry().getEntityName() + " was loaded and changed before the claim (" + change + "): change it inside"
@@ -78,11 +88,7 @@ final class HibernateEntities implements Entities {
     }
 
     @Override
-    public void refresh(LockedCall call, @Nullable Object[] arguments, LockedTransaction transaction) {
-        if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
-            call.method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
-                    + " update: pass its ID, and load it inside the method");
-        }
+    public void refresh(LockedCall call, LockedTransaction transaction) {
         List<LoadedEntity> loaded = loaded();
         if (!loaded.isEmpty()) {
             List<Runnable> versionChecks =

@@ -45,7 +45,8 @@ public @interface WithLock {
 
     /**
      * Makes the transaction a {@linkplain quorlock.Sql fenced} one, which loses no update even if the lock fails. It needs the table
-     * {@code quorlock_fences}. Hibernate's loaded entities are refreshed first, and must have no unflushed changes.
+     * {@code quorlock_fences}. Put it on the method that begins the transaction, and read inside that method. Entities that Hibernate has
+     * loaded earlier are {@linkplain QuorlockProperties.LoadedEntities refreshed or refused}.
      *
      * <p>If the transaction commits, the call succeeds even if the lease was lost meanwhile.
      */
