@@ -54,14 +54,15 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
     boolean isCurrent() {
         boolean hasCurrentRow = persister().isVersioned()
                 ? isWritten() || rowLock() != LockModeType.NONE
-                : isWritten() && (!hasDynamicUpdate() || isPartlyInserted());
+                : isWritten() && (updatesAllColumns() || isPartlyInserted());
         return hasCurrentRow
                 && parts().noneMatch(part -> part.value instanceof PersistentCollection<?> it && it.wasInitialized() && !it.isDirectlyAccessible());
     }
 
+    /** Of several tables, Hibernate updates only those that have a change. */
     @SuppressWarnings("deprecation") // Hibernate 6 has no replacement.
-    private boolean hasDynamicUpdate() {
-        return persister().getEntityMetamodel().isDynamicUpdate();
+    private boolean updatesAllColumns() {
+        return !persister().getEntityMetamodel().isDynamicUpdate() && persister().getPropertySpaces().length == 1;
     }
 
     /** With an IDENTITY key, Hibernate inserts a new entity immediately, but its collections only at the next flush. */
