@@ -59,7 +59,11 @@ final class Clients {
             if (properties.password() != null) {
                 throw new InvalidArgumentException("set only one of quorlock.password and quorlock.password-file");
             }
-            builder.password(content.replaceAll("^\\uFEFF|[\\r\\n]+$", ""));
+            String password = content.replaceAll("^\\uFEFF|[\\r\\n]+$", "");
+            if (password.isEmpty()) {
+                throw new InvalidArgumentException("quorlock.password-file = \"" + properties.passwordFile() + "\": is empty");
+            }
+            builder.password(password);
         });
         return builder.build();
     }
