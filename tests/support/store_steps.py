@@ -1,6 +1,6 @@
 """Runs the testbed's commands on PostgreSQL, etcd, MariaDB or ZooKeeper, for tests/src/store.rs.
 
-    python3 tests/support/store_steps.py postgresql|etcd|mysql|zookeeper
+    python3 tests/support/store_steps.py postgresql|etcd|mysql|mysql-8.4|mysql-9|zookeeper
 
 The first line of output is the database's address and URL. Each line of input is a command as a JSON array of words, and is answered with
 `ok ANSWER` or `error TEXT`. One database stands for any number of servers, so a command's server number is ignored.
@@ -14,6 +14,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+import mysql_servers
 from databases import HOST, PASSWORD
 from stores import KINDS, PROGRAMS, Etcd, Sql, Store
 
@@ -99,7 +100,7 @@ class Steps:
 
 
 def main(backend: str) -> None:
-    with contextlib.closing((KINDS | {"etcd": EtcdWithLogin})[backend]()) as server:
+    with contextlib.closing((KINDS | mysql_servers.KINDS | {"etcd": EtcdWithLogin})[backend]()) as server:
         print(f"{HOST}:{server.port} {server.url}", flush=True)
         steps = Steps(server)
         sys.stdout.reconfigure(encoding="utf-8")
