@@ -14,6 +14,7 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.hibernate.CacheMode;
 import org.hibernate.FlushMode;
+import org.hibernate.LockMode;
 import org.hibernate.Session;
 import org.hibernate.SessionEventListener;
 import org.hibernate.UnresolvableObjectException;
@@ -147,7 +148,10 @@ final class HibernateEntities implements Entities {
 
     private void reload(LoadedEntity entity) {
         if (needsLockingRead(entity)) {
-            session.refresh(entity.instance(), entity.rowLock());
+            LockModeType lock = entity.rowLock();
+            // Hibernate uses a plain read for a row that it knows to be locked.
+            session.getPersistenceContextInternal().getEntry(entity.instance()).setLockMode(LockMode.READ);
+            session.refresh(entity.instance(), lock);
         } else {
             session.refresh(entity.instance());
         }
