@@ -1,14 +1,22 @@
-# The Java package and its tests. They need Maven, so `make demo` and `make test` must not depend on them.
+# The Java package and its tests. They need Maven, so `make demo` must not depend on them.
 
 MAVEN := mvn --batch-mode --no-transfer-progress -f bindings-java/pom.xml
 QUIET_MAVEN := $(MAVEN) -Dorg.slf4j.simpleLogger.defaultLogLevel=warn
 JAVA_BUILD := $(TARGET)/java/build
 JAVA_SOURCES := $(shell find bindings-java -type f -not -path '*/src/test/*')
+JAVA_NATIVES = $(TARGET)/java/natives/$(PROFILE)
+
+define build_java_native
+cargo build --profile $(PROFILE) -p quorlock-java
+bindings-java/add_native.sh $(TRIPLE) $(BUILT) $(JAVA_NATIVES)
+endef
+
+# Maven would keep the libraries of an earlier build.
+REMOVE_OLD_JARS := rm -rf $(JAVA_BUILD)/quorlock/classes/quorlock/native $(JAVA_BUILD)/*/*.jar
 
 # Packs the native libraries in the folder $(1), runs the Maven phase $(3), and copies the jars to $(2).
-# Maven would keep the libraries of an earlier build.
 define pack_jars
-rm -rf $(JAVA_BUILD)/quorlock/classes/quorlock/native $(JAVA_BUILD)/*/*.jar
+$(REMOVE_OLD_JARS)
 $(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) compile javadoc:jar $(3)
 @mkdir -p $(2) && cp $(JAVA_BUILD)/*/*.jar $(2)
 endef
@@ -20,9 +28,8 @@ LAST_INSTALLATION := $(wildcard $(HOME)/.m2/repository/quorlock/quorlock/maven-m
 jar: setup-java $(DIST)/.jar ## build the jars into target/dist/PROFILE, and install them in the local Maven repository
 $(DIST)/.jar: $(CORE) $(JAVA_SOURCES) $(LAST_INSTALLATION)
 	@echo "== jars ($(PROFILE))"
-	cargo build --profile $(PROFILE) -p quorlock-java
-	bindings-java/add_native.sh $(TRIPLE) $(BUILT) $(TARGET)/java/natives/$(PROFILE)
-	$(call pack_jars,$(TARGET)/java/natives/$(PROFILE),$(DIST),install)
+	$(build_java_native)
+	$(call pack_jars,$(JAVA_NATIVES),$(DIST),install)
 	@touch $@
 
 # This includes the libraries that were built on other machines.
@@ -50,6 +57,13 @@ shop-run: setup-redis setup-databases testbed jar ## run the shop with the jars 
 	mvn --batch-mode --quiet -f examples/shop/pom.xml package
 	$(PYTHON) examples/shop/sale.py $(TARGET)/shop/shop.jar $(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-testbed $(if $(UNFENCED),--unfenced)
 
+# One run of Maven packs the jars and tests them. It writes no Javadoc and installs nothing.
+.PHONY: test-java-fast
+test-java-fast: setup-java setup-redis setup-tls setup-databases testbed ## run the tests of the jar and the starter that have no @Tag("slow")
+	$(build_java_native)
+	$(REMOVE_OLD_JARS)
+	$(MAVEN) --fail-at-end -Dquorlock.natives=$(abspath $(JAVA_NATIVES)) -DexcludedGroups=slow -Ptests -pl tests,starter-tests --also-make package
+
 # Virtual threads need Java 21 or later, and Debian 12 has 17.
 NEW_JDK := $(TARGET)/jdk-25
 .PHONY: $(NEW_JDK)
@@ -59,7 +73,7 @@ $(NEW_JDK): setup-build
 # The tests run on the installed jars, as users' programs do.
 JAVA_TESTS = $(MAVEN) --fail-at-end -Dquorlock.newJava=$(abspath $(NEW_JDK))/bin/java test
 .PHONY: test-java
-test-java: setup-redis setup-databases testbed jar lint-java $(NEW_JDK) ## lint and test the Java package and its modules
+test-java: setup-redis setup-tls setup-databases testbed jar lint-java $(NEW_JDK) $(TARGET)/mysql-9 ## lint and test the Java package and its modules
 	$(JAVA_TESTS) -Ptests -pl testbed,tests,conformance,spring-boot-tests,starter-tests,kotlin-tests
 	$(JAVA_TESTS) -Ptests,boot-3 -pl testbed,starter-tests
 	$(MAKE) shop-run

@@ -9,8 +9,9 @@ import quorlock.spring.boot.QuorlockAutoConfiguration;
 
 /** Starts small applications, which have only the starter's auto-configuration. */
 final class Contexts {
-    static final ApplicationContextRunner PLAIN =
-            new ApplicationContextRunner().withConfiguration(AutoConfigurations.of(QuorlockAutoConfiguration.class));
+    static final ApplicationContextRunner PLAIN = new ApplicationContextRunner()
+            .withPropertyValues("quorlock.ttl=5m", "quorlock.server-timeout=1m") // A busy machine must not fail a test.
+            .withConfiguration(AutoConfigurations.of(QuorlockAutoConfiguration.class));
 
     private Contexts() {}
 

@@ -17,6 +17,7 @@ import java.util.concurrent.TimeUnit;
 import net.javacrumbs.shedlock.core.LockConfiguration;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.beans.factory.DisposableBean;
@@ -38,6 +39,7 @@ import quorlock.testbed.Testbed;
 
 /** Health, metrics, the other libraries' beans and the shutdown, in whole applications. */
 @ExtendWith(OutputCaptureExtension.class)
+@Tag("slow")
 class OperationsTest {
     private final Testbed bed = new Testbed();
     private final String url = bed.ask("server");

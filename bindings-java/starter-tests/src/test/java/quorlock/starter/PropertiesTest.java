@@ -17,6 +17,7 @@ import java.util.Optional;
 import java.util.jar.JarFile;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
@@ -56,6 +57,7 @@ class PropertiesTest {
                 }));
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.ttl=0s"), "ttl = 0");
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.drain=-1s"), "quorlock.drain");
+        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.loaded-entities=reject"), "quorlock.fence.loaded-entities");
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.waitTime=5"), "quorlock.fence.wait-time = \"5\"");
     }
 
@@ -67,6 +69,7 @@ class PropertiesTest {
                     StandardCharsets.UTF_8);
         }
         Contexts.assertContains(metadata, "How long holders may take");
+        Contexts.assertContains(metadata, "quorlock.fence.loaded-entities");
         for (Method option : ClientBuilder.class.getMethods()) {
             if (option.getReturnType() == ClientBuilder.class && !option.getName().equals("credentials")) {
                 Contexts.assertContains(metadata, "quorlock." + option.getName().replaceAll("[A-Z]", "-$0").toLowerCase(Locale.ROOT));
@@ -96,12 +99,14 @@ class PropertiesTest {
     }
 
     @Test
+    @Tag("slow")
     void theApplicationsSentinelsAreUsed() {
         String[] url = bed.ask("sentinels 3").split("/", -1);
         assertLocks("spring.data.redis.sentinel.nodes=" + url[2], "spring.data.redis.sentinel.master=" + url[3]);
     }
 
     @Test
+    @Tag("slow")
     void theApplicationsClusterIsUsed() {
         assertLocks("spring.data.redis.cluster.nodes[0]=" + URI.create(bed.ask("cluster 3")).getAuthority());
     }

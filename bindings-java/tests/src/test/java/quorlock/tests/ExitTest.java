@@ -8,12 +8,14 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import quorlock.Client;
 import quorlock.Lease;
 import quorlock.Lock;
 
+@Tag("slow")
 class ExitTest extends ServerTest {
     /** Acquires the lock "job", and exits in the way that its second argument names. */
     static final class Program {

@@ -54,7 +54,7 @@ class FencedTransactionTest {
     private static final Set<String> HAVE_TABLES = new HashSet<>();
 
     private final String driver;
-    private final Client client = Client.builder("memory://" + UUID.randomUUID()).ttl(Duration.ofHours(1)).build();
+    private final Client client = Client.builder("memory://" + UUID.randomUUID()).ttl(Duration.ofHours(1)).serverTimeout(Duration.ofMinutes(1)).build();
     private final Lease lease = client.lock("stock").acquire();
     private Connection db;
     private Connection other;

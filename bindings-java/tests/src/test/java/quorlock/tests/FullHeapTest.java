@@ -5,11 +5,13 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicLong;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import quorlock.Client;
 import quorlock.Lock;
 import quorlock.QuorlockException;
 
+@Tag("slow")
 class FullHeapTest extends ServerTest {
     /** Four threads take their locks in a loop, while the main thread fills the heap 30 times. */
     static final class Program {

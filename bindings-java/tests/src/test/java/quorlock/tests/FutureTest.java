@@ -18,6 +18,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
@@ -164,6 +165,7 @@ class FutureTest extends ServerTest {
     }
 
     @Test
+    @Tag("slow")
     void blockedCallbacksDelayNeitherOtherCallsNorALoss() {
         CompletableFuture<String> unblock = new CompletableFuture<>();
         AtomicInteger blocked = new AtomicInteger();

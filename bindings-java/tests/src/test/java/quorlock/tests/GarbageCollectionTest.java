@@ -9,6 +9,7 @@ import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import quorlock.Client;
 import quorlock.Lease;
@@ -47,6 +48,7 @@ class GarbageCollectionTest extends ServerTest {
     }
 
     @Test
+    @Tag("slow")
     void aCollectedLeaseExpires() {
         assertTrue(client.lock("job").ttl(Duration.ofSeconds(5)).acquire().held());
         collectUntil("the lease is collected", () -> client.stats().abandoned() == 1);
@@ -65,6 +67,7 @@ class GarbageCollectionTest extends ServerTest {
     }
 
     @Test
+    @Tag("slow")
     void aLeaseOutlivesItsCollectedClient() {
         Client temporary = Client.create(url);
         WeakReference<Client> reference = new WeakReference<>(temporary);

@@ -13,6 +13,7 @@ import java.util.logging.Handler;
 import java.util.logging.Level;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import quorlock.Client;
 
@@ -32,6 +33,7 @@ class LoggingTest extends ServerTest {
     }
 
     @Test
+    @Tag("slow")
     void aLossDuringTheShutdownIsLogged() throws Exception {
         try (Jvm jvm = Jvm.run(List.of(), Program.class, url)) {
             jvm.awaitLine("working");

@@ -14,11 +14,13 @@ import java.util.List;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.DynamicTest;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 import org.junit.jupiter.api.io.TempDir;
 import quorlock.testbed.Testbed;
 
+@Tag("slow")
 class ManualTest extends ServerTest {
     private static final int KILLED_BY_SIGTERM = 143;
 

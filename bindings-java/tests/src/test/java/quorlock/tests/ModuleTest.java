@@ -9,10 +9,12 @@ import java.nio.file.Path;
 import java.util.List;
 import java.util.spi.ToolProvider;
 import java.util.stream.Stream;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import quorlock.locks.QuorlockReentrantLock;
 
+@Tag("slow")
 class ModuleTest {
     @Test
     void jlinkBuildsAnImageWithOnlyTheBaseModuleThatTakesALock(@TempDir Path folder) throws Exception {

@@ -13,6 +13,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.jar.JarFile;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -20,6 +21,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 import quorlock.Client;
 import quorlock.Lease;
 
+@Tag("slow")
 class NativeLibraryTest extends ServerTest {
     /** Runs in a class loader of its own. It holds a lock until it is closed. */
     public static final class Application implements AutoCloseable {

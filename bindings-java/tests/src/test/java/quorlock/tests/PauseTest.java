@@ -8,10 +8,12 @@ import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicLong;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import quorlock.Client;
 import quorlock.Lease;
 
+@Tag("slow")
 class PauseTest extends ServerTest {
     private static final Duration SHORT_TTL = Duration.ofSeconds(3);
 

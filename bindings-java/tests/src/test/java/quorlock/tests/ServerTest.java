@@ -8,6 +8,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.TestInfo;
 import org.junit.jupiter.api.Timeout;
 import quorlock.Client;
 import quorlock.Lease;
@@ -26,11 +27,13 @@ abstract class ServerTest {
     Client other;
 
     @BeforeEach
-    final void start() {
+    final void start(TestInfo test) {
         testbed = new Testbed();
         url = testbed.ask("servers 1");
-        client = Client.builder(url).ttl(TTL).build();
-        other = Client.builder(url).ttl(TTL).build();
+        // A quick test must pass on a busy machine. The slow ones keep the default, which their short TTLs need.
+        Duration timeout = test.getTags().contains("slow") ? null : Duration.ofSeconds(15);
+        client = Client.builder(url).ttl(TTL).serverTimeout(timeout).build();
+        other = Client.builder(url).ttl(TTL).serverTimeout(timeout).build();
     }
 
     @AfterEach

@@ -15,6 +15,7 @@ import java.util.Objects;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import quorlock.Client;
@@ -22,6 +23,7 @@ import quorlock.Lease;
 import quorlock.Lock;
 import quorlock.LockLostException;
 
+@Tag("slow")
 class VirtualThreadTest extends ServerTest {
     /** Runs on Java 21 or later, which this module does not compile for. */
     static final class Program {
