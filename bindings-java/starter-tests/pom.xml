@@ -13,6 +13,7 @@
 
   <properties>
     <spring-boot.version>${spring-boot-4.version}</spring-boot.version>
+    <mybatis-spring.version>4.0.0</mybatis-spring.version>
     <maven.compiler.parameters>true</maven.compiler.parameters>
   </properties>
 
@@ -90,6 +91,40 @@
       <scope>test</scope>
     </dependency>
     <dependency>
+      <groupId>com.mysql</groupId>
+      <artifactId>mysql-connector-j</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>com.h2database</groupId>
+      <artifactId>h2</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis</artifactId>
+      <version>3.5.19</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.mybatis</groupId>
+      <artifactId>mybatis-spring</artifactId>
+      <version>${mybatis-spring.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <!-- The last line of versions that runs on Java 17. -->
+    <dependency>
+      <groupId>org.jooq</groupId>
+      <artifactId>jooq</artifactId>
+      <version>3.19.35</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.mockito</groupId>
+      <artifactId>mockito-core</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.assertj</groupId>
       <artifactId>assertj-core</artifactId>
       <scope>test</scope>
@@ -107,7 +142,7 @@
         <artifactId>maven-surefire-plugin</artifactId>
         <configuration>
           <!-- These tests are too short for the optimizing compiler to pay off. -->
-          <argLine>--enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1</argLine>
+          <argLine>--enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
         </configuration>
       </plugin>
     </plugins>
@@ -118,6 +153,7 @@
       <id>boot-3</id>
       <properties>
         <spring-boot.version>${spring-boot-3.version}</spring-boot.version>
+        <mybatis-spring.version>3.0.5</mybatis-spring.version>
       </properties>
       <build>
         <directory>${quorlock.root}/target/java/build/starter-tests-boot-3</directory>

@@ -1,5 +1,6 @@
 package shop;
 
+import java.util.List;
 import org.springframework.stereotype.Service;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
@@ -8,6 +9,12 @@ import quorlock.spring.boot.WithLock;
 /** Runs a test's function under each combination of annotations. */
 @Service
 public class Work {
+    @WithLock(name = "#names", fenced = true)
+    @Transactional
+    public void fencedAll(List<String> names, Runnable work) {
+        work.run();
+    }
+
     @WithLock(name = "'stock/1'", fenced = true)
     @Transactional
     public void fenced(Runnable work) {

@@ -23,6 +23,7 @@ import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -62,7 +63,7 @@ import shop.Shop;
 import shop.Stock;
 import shop.Work;
 
-/** Two instances of an application with JPA and JdbcTemplate share one Redis server and one database, all with default options. */
+/** Two instances of an application with JPA and JdbcTemplate share one Redis server and one database, at its default isolation level. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
 @ExtendWith(OutputCaptureExtension.class)
 abstract class TransactionTest {
@@ -80,13 +81,37 @@ abstract class TransactionTest {
         database = new Testbed(server);
         jdbcUrl = Jdbc.url(driver, database.ask("servers 1"));
         String[] properties = {"quorlock.url=" + redis.ask("server"), "quorlock.ttl=10m", "quorlock.fence.create-table=true",
-            "shop.wait=3m", "spring.datasource.url=" + jdbcUrl, "spring.jpa.hibernate.ddl-auto=update", "spring.jpa.open-in-view=true"};
+            "shop.wait=3m", "spring.datasource.url=" + jdbcUrl, "spring.jpa.hibernate.ddl-auto=update", "spring.jpa.open-in-view=true",
+            "quorlock.server-timeout=1m", "spring.datasource.hikari.connection-timeout=180000",
+            // The testbed has changed MySQL's default.
+            "spring.datasource.hikari.transaction-isolation=TRANSACTION_" + (server.equals("postgresql") ? "READ_COMMITTED" : "REPEATABLE_READ")};
         first = Instance.start(Shop.class, properties);
         second = Instance.start(Shop.class, properties);
         work = first.bean(Work.class);
         items = first.bean(Items.class);
         jdbc = first.bean(JdbcTemplate.class);
         caller = first.bean(TransactionTemplate.class);
+    }
+
+    @Nested
+    class Transparency extends TransparencyTest {
+        Transparency() {
+            super(first);
+        }
+    }
+
+    @Nested
+    class Libraries extends LibraryTest {
+        Libraries() {
+            super(first);
+        }
+    }
+
+    @Nested
+    class EarlierReads extends EarlierReadsTest {
+        EarlierReads() {
+            super(first);
+        }
     }
 
     @BeforeEach

@@ -1,0 +1,218 @@
+package quorlock.starter;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+
+import jakarta.persistence.LockModeType;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.EnumSource;
+import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.boot.test.system.CapturedOutput;
+import org.springframework.transaction.IllegalTransactionStateException;
+import quorlock.ConflictException;
+import shop.Crate;
+import shop.Item;
+import shop.Purchase;
+import shop.Receipt;
+import shop.Sale;
+import shop.Shelf;
+import shop.Wallet;
+import shop.Work;
+
+/** What a claim keeps, refreshes, refuses or warns of, if its caller has used the database already. */
+abstract class EarlierReadsTest extends SharedShopTest {
+    EarlierReadsTest(Instance app) {
+        super(app);
+    }
+
+    List<Work> modes() {
+        return List.of(refreshing, refusing);
+    }
+
+    private String refusal(Work work, Runnable before) {
+        return assertThrows(IllegalTransactionStateException.class, () -> inTransaction(() -> {
+            before.run();
+            work.fenced(() -> {
+                throw new AssertionError("the method has run");
+            });
+        })).getMessage();
+    }
+
+    private static long count(CapturedOutput log, String warning) {
+        return log.getAll().lines().filter(line -> line.contains(warning)).count();
+    }
+
+    @Test
+    void aRefusalNamesTheEntityAndTheRemedy() {
+        String message = refusal(refusing, () -> entities.find(Wallet.class, 1L));
+        List.of("Work.fenced", "shop.Wallet", "the method that begins the transaction", "open-in-view=false")
+                .forEach(part -> Contexts.assertContains(message, part));
+    }
+
+    @Test
+    void aReferenceAndAnEntityUnderTheSameClaimAreNotRefused() {
+        inTransaction(() -> {
+            entities.getReference(Purchase.class, 1L);
+            refusing.fenced(() -> entities.find(Wallet.class, 2L));
+            refusing.fenced(() -> entities.find(Wallet.class, 1L).balance--);
+        });
+        assertEquals(999, balance());
+    }
+
+    @Test
+    void aNestedCallIsLegalOnlyForANameThatIsClaimed() {
+        Runnable nested = () -> {
+            Wallet wallet = entities.find(Wallet.class, 1L);
+            refusing.fenced(() -> wallet.balance--);
+        };
+        refusing.fencedAll(List.of("stock/1", "stock/2"), nested);
+        assertThrows(IllegalTransactionStateException.class, () -> refusing.fencedAll(List.of("stock/2"), nested));
+        assertEquals(999, balance());
+    }
+
+    @ParameterizedTest
+    @MethodSource("modes")
+    void newEntitiesKeepTheirChangesWhateverGeneratesTheirKey(Work work) {
+        Receipt receipt = new Receipt();
+        Shelf shelf = new Shelf();
+        shelf.labels.add("cold");
+        inTransaction(() -> {
+            List.of(receipt, shelf, new Sale()).forEach(entities::persist);
+            receipt.total = 5;
+            work.fenced(() -> receipt.total++);
+        });
+        assertEquals(6, number("SELECT total FROM receipt WHERE id = " + receipt.id));
+        assertEquals(1, number("SELECT COUNT(*) FROM shelf_labels WHERE shelf_id = " + shelf.id));
+    }
+
+    @ParameterizedTest
+    @MethodSource("modes")
+    void aWriteOrLockThatLeavesAPartOutdatedDoesNotExcuseAChange(Work work) {
+        Shelf shelf = new Shelf();
+        inTransaction(() -> {
+            entities.persist(shelf);
+            entities.merge(new Crate());
+        });
+        Map<String, Runnable> changes = Map.of(
+                "shop.Shelf", () -> entities.find(Shelf.class, shelf.id).visits++,
+                "shop.Crate", () -> entities.find(Crate.class, 0L).visits++,
+                "shop.Item", () -> entities.find(Item.class, 1L).quantity += 1 + entities.find(Item.class, 1L).tags.size());
+        changes.forEach((type, change) -> Contexts.assertContains(refusal(work, () -> {
+            change.run();
+            entities.flush();
+            change.run();
+        }), type));
+        Contexts.assertContains(refusal(work, () -> entities.find(Wallet.class, 1L, LockModeType.PESSIMISTIC_WRITE).balance--), "shop.Wallet");
+    }
+
+    @Test
+    void anEntityThatIsLockedWithItsVersionKeepsItsChange() {
+        inTransaction(() -> {
+            entities.find(Purchase.class, 1L, LockModeType.PESSIMISTIC_WRITE).payer = "us";
+            refreshing.fenced(() -> {});
+        });
+        assertEquals(1, number("SELECT version FROM purchase WHERE payer = 'us'"));
+    }
+
+    @Test
+    void aRefreshThatCascadesToAKeptChangeIsAConflict() {
+        assertThrows(ConflictException.class, () -> atReadCommitted(() -> {
+            Wallet wallet = entities.find(Purchase.class, 1L).wallet;
+            payMeanwhile();
+            wallet.balance--;
+            entities.flush();
+            wallet.balance--;
+            refreshing.fenced(() -> {});
+        }));
+    }
+
+    @ParameterizedTest
+    @EnumSource(names = {"PESSIMISTIC_READ", "PESSIMISTIC_WRITE"})
+    void aLockedRowEndsUpCurrentEvenIfTheSnapshotLacksIt(LockModeType lock) {
+        inView(() -> {
+            Wallet lookedUp = entities.find(Wallet.class, 1L);
+            meanwhile("UPDATE wallet SET tier = 'GOLD'");
+            inTransaction(() -> {
+                chargeMeanwhile();
+                meanwhile("INSERT INTO wallet (id, balance) VALUES (3, 900)");
+                Wallet inserted = entities.find(Wallet.class, 3L, lock);
+                entities.lock(lookedUp, lock);
+                refreshing.fenced(() -> {});
+                lookedUp.balance -= 100;
+                inserted.balance -= 100;
+            });
+        });
+        assertEquals(List.of(800, 1000, 800), jdbc.queryForList("SELECT balance FROM wallet ORDER BY id", Integer.class));
+    }
+
+    @Test
+    void aJsonValueWithoutEqualsIsComparedByItsText() {
+        Receipt saved = new Receipt();
+        saved.address = new Receipt.Address();
+        saved.stops = List.of(new Receipt.Address());
+        inTransaction(() -> entities.persist(saved));
+        inTransaction(() -> {
+            Receipt receipt = entities.find(Receipt.class, saved.id);
+            Receipt.Address address = receipt.address;
+            refreshing.fenced(() -> assertSame(address, receipt.address));
+        });
+        Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).address.city = "Rome"), "(address)");
+        Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).stops.get(0).city = "Rome"), "(stops)");
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aRefreshedVersionWarnsOnceUnlessTheMethodWritesItsEntity(boolean joins, CapturedOutput log) {
+        Work work = start().bean(Work.class);
+        Consumer<Runnable> caller = joins ? this::atReadCommitted : this::inView;
+        Consumer<Consumer<Purchase>> call = method -> {
+            fillWallets();
+            caller.accept(() -> {
+                Purchase purchase = entities.find(Purchase.class, 1L);
+                payMeanwhile();
+                work.fenced(() -> method.accept(purchase));
+            });
+        };
+        String warning = "has refreshed the @Version of an outdated shop.Purchase";
+        long before = count(log, warning);
+        call.accept(purchase -> purchase.payer = "us");
+        call.accept(entities::remove);
+        assertEquals(before, count(log, warning));
+        call.accept(purchase -> {});
+        call.accept(purchase -> {});
+        assertEquals(before + 1, count(log, warning));
+    }
+
+    @Test
+    void onlyAFirstClaimThatJoinsAtMySqlsRepeatableReadWarns(CapturedOutput log) {
+        Work work = start().bean(Work.class);
+        Runnable call = () -> work.fenced(() -> {});
+        long before = count(log, "REPEATABLE READ");
+        work.fenced(call);
+        work.unfenced(call);
+        atReadCommitted(call);
+        assertEquals(before, count(log, "REPEATABLE READ"));
+        for (int i = 0; i < 2; i++) {
+            inTransaction(call);
+            assertEquals(before + (isMySql ? 1 : 0), count(log, "REPEATABLE READ"));
+        }
+    }
+
+    @Test
+    void noOrderFailsIfTheLockedMethodBeginsTheTransaction() {
+        Runnable order = () -> refusing.fenced(() -> {
+            Wallet wallet = entities.find(Wallet.class, 1L);
+            refusing.fenced(() -> wallet.balance--);
+        });
+        IntStream.range(0, 40).mapToObj(i -> onAnotherThread(order)).toList().forEach(CompletableFuture::join);
+        assertEquals(960, balance());
+    }
+}
