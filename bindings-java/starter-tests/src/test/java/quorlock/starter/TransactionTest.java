@@ -380,7 +380,8 @@ abstract class TransactionTest {
                 public void beforeCommit(boolean readOnly) {
                     loseLease();
                     CurrentLease.get().lost().join();
-                    assertEquals(Optional.empty(), first.bean(Client.class).lock("other").call(it -> it.awaitLost(Duration.ofMillis(200))));
+                    // Releasing a lock here would use up the process's only warning, which OperationsTest expects.
+                    assertEquals(Optional.empty(), first.bean(Client.class).semaphore("other", 1).permit().call(it -> it.awaitLost(Duration.ofMillis(200))));
                 }
             });
         });
