@@ -2,6 +2,8 @@ package shop;
 
 import jakarta.persistence.Column;
 import jakarta.persistence.Entity;
+import jakarta.persistence.GeneratedValue;
+import jakarta.persistence.GenerationType;
 import jakarta.persistence.Id;
 import jakarta.persistence.SecondaryTable;
 
@@ -9,9 +11,8 @@ import jakarta.persistence.SecondaryTable;
 @SecondaryTable(name = "crate_stock")
 public class Crate {
     @Id
-    public long id;
-
-    public int visits;
+    @GeneratedValue(strategy = GenerationType.IDENTITY)
+    public Long id;
 
     @Column(table = "crate_stock")
     public int quantity;

@@ -18,8 +18,6 @@ public class Shelf {
 
     public int quantity;
 
-    public int visits;
-
     @ElementCollection
     public List<String> labels = new ArrayList<>();
 }

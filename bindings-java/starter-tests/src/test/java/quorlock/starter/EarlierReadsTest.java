@@ -5,8 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import jakarta.persistence.LockModeType;
+import java.lang.ref.WeakReference;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.stream.IntStream;
@@ -18,8 +18,8 @@ import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.transaction.IllegalTransactionStateException;
 import quorlock.ConflictException;
+import quorlock.testbed.Await;
 import shop.Crate;
-import shop.Item;
 import shop.Purchase;
 import shop.Receipt;
 import shop.Sale;
@@ -85,7 +85,7 @@ abstract class EarlierReadsTest extends SharedShopTest {
         Shelf shelf = new Shelf();
         shelf.labels.add("cold");
         inTransaction(() -> {
-            List.of(receipt, shelf, new Sale()).forEach(entities::persist);
+            List.of(receipt, shelf, new Crate(), new Sale()).forEach(entities::persist);
             receipt.total = 5;
             work.fenced(() -> receipt.total++);
         });
@@ -93,43 +93,53 @@ abstract class EarlierReadsTest extends SharedShopTest {
         assertEquals(1, number("SELECT COUNT(*) FROM shelf_labels WHERE shelf_id = " + shelf.id));
     }
 
-    @ParameterizedTest
-    @MethodSource("modes")
-    void aWriteOrLockThatLeavesAPartOutdatedDoesNotExcuseAChange(Work work) {
-        Shelf shelf = new Shelf();
-        inTransaction(() -> {
-            entities.persist(shelf);
-            entities.merge(new Crate());
-        });
-        Map<String, Runnable> changes = Map.of(
-                "shop.Shelf", () -> entities.find(Shelf.class, shelf.id).visits++,
-                "shop.Crate", () -> entities.find(Crate.class, 0L).visits++,
-                "shop.Item", () -> entities.find(Item.class, 1L).quantity += 1 + entities.find(Item.class, 1L).tags.size());
-        changes.forEach((type, change) -> Contexts.assertContains(refusal(work, () -> {
-            change.run();
+    /** A flush can leave out columns, tables and formulas, or write old values back. */
+    @Test
+    void aFlushOrARowLockDoesNotMakeALoadedEntityNew() {
+        Runnable flush = () -> {
+            entities.find(Wallet.class, 1L, LockModeType.PESSIMISTIC_WRITE).balance--;
             entities.flush();
-            change.run();
-        }), type));
-        Contexts.assertContains(refusal(work, () -> entities.find(Wallet.class, 1L, LockModeType.PESSIMISTIC_WRITE).balance--), "shop.Wallet");
+        };
+        Contexts.assertContains(refusal(refusing, flush), "shop.Wallet");
+        Contexts.assertContains(refusal(refreshing, () -> {
+            flush.run();
+            entities.find(Wallet.class, 1L).balance--;
+        }), "(balance)");
     }
 
     @Test
-    void anEntityThatIsLockedWithItsVersionKeepsItsChange() {
-        inTransaction(() -> {
-            entities.find(Purchase.class, 1L, LockModeType.PESSIMISTIC_WRITE).payer = "us";
-            refreshing.fenced(() -> {});
+    void anEntityIsNewOnlyInTheTransactionThatInsertsIt() {
+        Receipt receipt = new Receipt();
+        inView(() -> {
+            inTransaction(() -> entities.persist(receipt));
+            Contexts.assertContains(refusal(refusing, () -> {
+                receipt.total++;
+                entities.flush();
+            }), "shop.Receipt");
         });
-        assertEquals(1, number("SELECT version FROM purchase WHERE payer = 'us'"));
     }
 
     @Test
-    void aRefreshThatCascadesToAKeptChangeIsAConflict() {
-        assertThrows(ConflictException.class, () -> atReadCommitted(() -> {
-            Wallet wallet = entities.find(Purchase.class, 1L).wallet;
-            payMeanwhile();
-            wallet.balance--;
+    void aTransactionDoesNotRetainTheEntitiesThatItHasCleared() {
+        inTransaction(() -> {
+            WeakReference<Receipt> receipt = new WeakReference<>(entities.merge(new Receipt()));
             entities.flush();
-            wallet.balance--;
+            entities.clear();
+            Await.until("the entity is collected", () -> {
+                System.gc();
+                return receipt.refersTo(null);
+            });
+        });
+    }
+
+    @Test
+    void aRefreshThatCascadesToANewEntitysChangeIsAConflict() {
+        assertThrows(ConflictException.class, () -> inTransaction(() -> {
+            Wallet wallet = entities.merge(new Wallet());
+            entities.find(Purchase.class, 1L).wallet = wallet;
+            entities.flush();
+            jdbc.update("UPDATE purchase SET payer = 'them'");
+            wallet.balance++;
             refreshing.fenced(() -> {});
         }));
     }

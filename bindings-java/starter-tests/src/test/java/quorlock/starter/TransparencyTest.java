@@ -160,6 +160,19 @@ abstract class TransparencyTest extends SharedShopTest {
         assertOnlyARefreshDiffers(read, 900, 800);
     }
 
+    /** docs/safety.md lists this exception. */
+    @Test
+    void onlyARefreshSetsACollectionBackThatALockingQueryHasFetchedOnMySql() {
+        Supplier<Runnable> read = () -> {
+            meanwhile("DELETE FROM item_tags");
+            assertEquals(1000, balance());
+            meanwhile("INSERT INTO item_tags (item_id, tags) VALUES (1, 'due')");
+            Item item = entities.createQuery("from Item i join fetch i.tags", Item.class).setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult();
+            return () -> entities.find(Wallet.class, 1L).balance -= 100 * item.tags.size();
+        };
+        assertOnlyARefreshDiffers(read, 900, isMySql ? 1000 : 900);
+    }
+
     @Test
     void aRowThatALockingQueryHasFetchedIsNotSetBack() {
         Supplier<Runnable> read = () -> {

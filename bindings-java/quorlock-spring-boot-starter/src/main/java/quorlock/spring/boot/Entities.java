@@ -20,6 +20,13 @@ interface Entities {
         return ofThread().stream().filter(Entities::isInTransaction).toList();
     }
 
+    /** Lets claims recognize the new entities of {@code bean}, if it is an {@code EntityManagerFactory}. */
+    static void watchInserts(@Nullable Object bean) {
+        if (bean != null && Jpa.IS_PRESENT && Jpa.HAS_HIBERNATE) {
+            InsertListener.register(bean);
+        }
+    }
+
     boolean isInTransaction();
 
     boolean areLoaded();

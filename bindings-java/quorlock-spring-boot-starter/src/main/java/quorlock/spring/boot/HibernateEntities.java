@@ -6,8 +6,10 @@ import jakarta.persistence.LockModeType;
 import jakarta.persistence.PersistenceException;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
@@ -56,9 +58,11 @@ final class HibernateEntities implements Entities {
 
     /** Leaves out the new entities that are not inserted yet. */
     private List<LoadedEntity> loaded() {
+        LockedTransaction transaction = LockedTransaction.current();
+        Set<Object> inserted = transaction == null ? Collections.emptySet() : transaction.inserted.toSet();
         return Arrays.stream(session.getPersistenceContextInternal().reentrantSafeEntityEntries())
                 .filter(it -> it.getValue().isExistsInDatabase())
-                .map(it -> new LoadedEntity(session, it.getKey(), it.getValue()))
+                .map(it -> new LoadedEntity(session, it.getKey(), it.getValue(), inserted.contains(it.getKey())))
                 .toList();
     }
 
@@ -74,13 +78,16 @@ final class HibernateEntities implements Entities {
                     + " update: pass its ID, and load it inside the method");
         }
         for (LoadedEntity entity : loaded()) {
-            if (!mayRefresh && !(entity.isWritten() && entity.isCurrent())) {
+            if (entity.isNew()) {
+                continue;
+            }
+            if (!mayRefresh) {
                 throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
                         + entity.entry().getEntityName() + " was loaded before the claim (quorlock.fence.loaded-entities=refuse): put"
                         + " @WithLock(fenced = true) on the method that begins the transaction, with a list of names if it needs several locks,"
                         + " and read inside it. If the request has loaded the entity earlier, set spring.jpa.open-in-view=false");
             }
-            entity.change().filter(change -> !entity.isCurrent()).ifPresent(change -> {
+            entity.change().ifPresent(change -> {
                 throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
                         + entity.entry().getEntityName() + " was loaded and changed before the claim (" + change + "): change it inside"
                         + " the method; if this lock does not protect it, flush first");
@@ -140,7 +147,7 @@ final class HibernateEntities implements Entities {
         }
         for (LoadedEntity entity : differences.newer) {
             if (entity.isRefreshedOrEvicted()) {
-                throw conflict(method, "the refresh of an outdated entity has cascaded to a changed or locked " + entity.entry().getEntityName());
+                throw conflict(method, "the refresh of an outdated entity has cascaded to a new or locked " + entity.entry().getEntityName());
             }
         }
         guards.forEach(Runnable::run);
@@ -174,7 +181,7 @@ final class HibernateEntities implements Entities {
             current.setHibernateFlushMode(FlushMode.MANUAL);
             loaded.stream().collect(Collectors.groupingBy(LoadedEntity::persister)).forEach((type, entities) -> prefetch(current, type, entities));
             for (LoadedEntity entity : loaded) {
-                if (entity.isCurrent() && (entity.isPartlyInserted() || entity.change().isPresent())) {
+                if (entity.isNew() && (entity.isPartlyInserted() || entity.change().isPresent())) {
                     found.newer.add(entity);
                     continue;
                 }

@@ -7,7 +7,6 @@ import java.util.Optional;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.hibernate.Hibernate;
-import org.hibernate.LockMode;
 import org.hibernate.bytecode.enhance.spi.LazyPropertyInitializer;
 import org.hibernate.collection.spi.PersistentCollection;
 import org.hibernate.engine.spi.CollectionEntry;
@@ -20,8 +19,12 @@ import org.hibernate.type.CompositeType;
 import org.hibernate.type.Type;
 import org.jspecify.annotations.Nullable;
 
-/** An entity in a Hibernate session. It compares the entity with what was loaded, and with the database. */
-record LoadedEntity(SessionImplementor session, Object instance, EntityEntry entry) {
+/**
+ * An entity in a Hibernate session. It compares the entity with what was loaded, and with the database.
+ *
+ * @param isNew whether this transaction has inserted it, so that nobody else can have changed it
+ */
+record LoadedEntity(SessionImplementor session, Object instance, EntityEntry entry, boolean isNew) {
     /** A collection, or a property of the entity or of one of its embedded objects. */
     record Part(Type type, @Nullable Object value) {}
 
@@ -33,11 +36,6 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
         return persister().getVersion(instance);
     }
 
-    /** Returns whether this transaction has inserted or updated the row. Hibernate does not record which. */
-    boolean isWritten() {
-        return entry.getLockMode() == LockMode.WRITE;
-    }
-
     /** Returns the row lock that the program has asked Hibernate for, or {@code NONE}. */
     LockModeType rowLock() {
         return switch (entry.getLockMode()) {
@@ -47,28 +45,9 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
         };
     }
 
-    /**
-     * Returns whether the entity cannot be outdated. A row lock alone does not prove that, because it may have followed the lookup. The
-     * transaction must also have checked the version, or written all columns. Neither covers a collection that it has read.
-     */
-    boolean isCurrent() {
-        boolean hasCurrentRow = persister().isVersioned()
-                ? isWritten() || rowLock() != LockModeType.NONE
-                : isWritten() && (updatesAllColumns() || isPartlyInserted());
-        return hasCurrentRow
-                && parts().noneMatch(part -> part.value instanceof PersistentCollection<?> it && it.wasInitialized() && !it.isDirectlyAccessible());
-    }
-
-    /** Of several tables, Hibernate updates only those that have a change. */
-    @SuppressWarnings("deprecation") // Hibernate 6 has no replacement.
-    private boolean updatesAllColumns() {
-        return !persister().getEntityMetamodel().isDynamicUpdate() && persister().getPropertySpaces().length == 1;
-    }
-
     /** With an IDENTITY key, Hibernate inserts a new entity immediately, but its collections only at the next flush. */
     boolean isPartlyInserted() {
-        Object[] stored = entry.getLoadedState();
-        return isWritten() && stored != null && parts(stored)
+        return parts()
                 .map(part -> part.value instanceof PersistentCollection<?> it ? session.getPersistenceContextInternal().getCollectionEntry(it) : null)
                 .anyMatch(collection -> collection != null && collection.getLoadedPersister() == null);
     }
@@ -112,10 +91,7 @@ record LoadedEntity(SessionImplementor session, Object instance, EntityEntry ent
 
     /** Returns the values of all properties, including those of embedded objects. */
     Stream<Part> parts() {
-        return parts(persister().getValues(instance));
-    }
-
-    private Stream<Part> parts(Object[] values) {
+        Object[] values = persister().getValues(instance);
         return IntStream.range(0, values.length).boxed().flatMap(i -> parts(persister().getPropertyTypes()[i], values[i]));
     }
 

@@ -49,6 +49,9 @@ final class WithLockPostProcessor implements SmartInstantiationAwareBeanPostProc
     /** The beans that have been proxied already for a circular reference. */
     private final Set<String> early = ConcurrentHashMap.newKeySet();
 
+    /** Whether the start-up has found a fenced method. Other applications get no listener in Hibernate. */
+    private volatile boolean isFencing;
+
     WithLockPostProcessor(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
         client = SingletonSupplier.of(() -> beans.getBean(Client.class));
@@ -69,6 +72,9 @@ final class WithLockPostProcessor implements SmartInstantiationAwareBeanPostProc
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
+        if (isFencing) {
+            Entities.watchInserts(bean);
+        }
         return early.remove(name) ? bean : protect(bean);
     }
 
@@ -155,10 +161,16 @@ final class WithLockPostProcessor implements SmartInstantiationAwareBeanPostProc
         for (Map<Method, LockedMethod> methods : methodsByClass.values()) {
             for (LockedMethod method : methods.values()) {
                 Objects.requireNonNull(client.get());
+                if (method.isFenced()) {
+                    isFencing = true;
+                }
                 if (!method.dataSource().isEmpty() && !beans.isTypeMatch(method.dataSource(), DataSource.class)) {
                     throw new IllegalStateException("dataSource = \"" + method.dataSource() + "\" of " + method + " is not a DataSource");
                 }
             }
+        }
+        if (isFencing) {
+            Arrays.stream(beans.getSingletonNames()).forEach(name -> Entities.watchInserts(beans.getSingleton(name)));
         }
     }
 }
