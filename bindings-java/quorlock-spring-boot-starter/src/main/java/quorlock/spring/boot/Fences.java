@@ -33,20 +33,40 @@ final class Fences {
         try {
             DataSource database = dataSource(call.method);
             // A second claim is still sent, because a rollback to a savepoint may have undone the first.
-            List<Entities> outdated = transaction.beforeClaim(call, database) ? List.of() : Entities.inTransaction();
-            outdated.forEach(entities -> entities.refuseChanges(call.method));
+            boolean isFirst = !transaction.beforeClaim(call, database);
+            List<Entities> outdated = isFirst ? Entities.inTransaction() : List.of();
+            boolean mayRefresh = options.loadedEntities() != QuorlockProperties.LoadedEntities.REFUSE;
+            outdated.forEach(entities -> entities.check(call.method, arguments, mayRefresh));
             Connection connection = DataSourceUtils.getConnection(database);
             try {
-                Sql.claimFence(connection, call.lease, options.waitTime(), options.idleTimeout());
+                if (isFirst && transaction.equals(call.callers) && !call.isNested() && Databases.isMySqlAtRepeatableRead(connection)) {
+                    call.method.warnOnce("joins its caller's transaction at REPEATABLE READ. If the caller has read anything, most calls fail"
+                            + " with ConflictException under load: put @WithLock on the method that begins the transaction");
+                }
+                send(call, connection);
             } finally {
                 DataSourceUtils.releaseConnection(connection, database);
             }
             transaction.afterClaim(call, database);
-            outdated.forEach(entities -> entities.refresh(call.method, arguments, transaction));
+            if (isFirst) {
+                MyBatisSessions.clearCaches();
+            }
+            if (mayRefresh) {
+                outdated.forEach(entities -> entities.refresh(call, transaction));
+            }
         } catch (SQLException error) {
             String task = "fencing the transaction of " + call.method;
             throw Objects.requireNonNullElseGet(
                     new SQLExceptionSubclassTranslator().translate(task, null, error), () -> new UncategorizedSQLException(task, null, error));
+        }
+    }
+
+    private void send(LockedCall call, Connection connection) throws SQLException {
+        if (Databases.isInMemoryH2(connection)) {
+            call.method.warnOnce("takes its lock, but is not fenced on an in-memory H2 database: use that only in tests");
+            call.lease.ensureHeld();
+        } else {
+            Sql.claimFence(connection, call.lease, options.waitTime(), options.idleTimeout());
         }
     }
 

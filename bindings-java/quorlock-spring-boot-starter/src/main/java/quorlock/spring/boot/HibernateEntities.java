@@ -2,19 +2,26 @@ package quorlock.spring.boot;
 
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityNotFoundException;
+import jakarta.persistence.LockModeType;
 import jakarta.persistence.PersistenceException;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
+import java.util.Set;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 import org.hibernate.CacheMode;
 import org.hibernate.FlushMode;
+import org.hibernate.LockMode;
 import org.hibernate.Session;
 import org.hibernate.SessionEventListener;
 import org.hibernate.UnresolvableObjectException;
+import org.hibernate.dialect.MySQLDialect;
+import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.persister.entity.EntityPersister;
 import org.jspecify.annotations.Nullable;
@@ -49,11 +56,13 @@ final class HibernateEntities implements Entities {
         return session.isTransactionInProgress();
     }
 
-    /** Leaves out new entities, which nobody else can have changed. */
+    /** Leaves out the new entities that are not inserted yet. */
     private List<LoadedEntity> loaded() {
+        LockedTransaction transaction = LockedTransaction.current();
+        Set<Object> inserted = transaction == null ? Collections.emptySet() : transaction.inserted.toSet();
         return Arrays.stream(session.getPersistenceContextInternal().reentrantSafeEntityEntries())
                 .filter(it -> it.getValue().isExistsInDatabase())
-                .map(it -> new LoadedEntity(session, it.getKey(), it.getValue()))
+                .map(it -> new LoadedEntity(session, it.getKey(), it.getValue(), inserted.contains(it.getKey())))
                 .toList();
     }
 
@@ -63,8 +72,21 @@ final class HibernateEntities implements Entities {
     }
 
     @Override
-    public void refuseChanges(LockedMethod method) {
+    public void check(LockedMethod method, @Nullable Object[] arguments, boolean mayRefresh) {
+        if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
+            method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
+                    + " update: pass its ID, and load it inside the method");
+        }
         for (LoadedEntity entity : loaded()) {
+            if (entity.isNew()) {
+                continue;
+            }
+            if (!mayRefresh) {
+                throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
+                        + entity.entry().getEntityName() + " was loaded before the claim (quorlock.fence.loaded-entities=refuse): put"
+                        + " @WithLock(fenced = true) on the method that begins the transaction, with a list of names if it needs several locks,"
+                        + " and read inside it. If the request has loaded the entity earlier, set spring.jpa.open-in-view=false");
+            }
             entity.change().ifPresent(change -> {
                 throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
                         + entity.entry().getEntityName() + " was loaded and changed before the claim (" + change + "): change it inside"
@@ -74,15 +96,32 @@ final class HibernateEntities implements Entities {
     }
 
     @Override
-    public void refresh(LockedMethod method, @Nullable Object[] arguments, LockedTransaction transaction) {
-        if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
-            method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
-                    + " update: pass its ID, and load it inside the method");
-        }
+    public void refresh(LockedCall call, LockedTransaction transaction) {
         List<LoadedEntity> loaded = loaded();
         if (!loaded.isEmpty()) {
-            translated(() -> refresh(method, loaded, transaction));
+            List<Runnable> versionChecks =
+                    loaded.stream().filter(entity -> entity.persister().isVersioned()).map(entity -> checkVersion(call, entity)).toList();
+            translated(() -> refresh(call.method, loaded, transaction));
+            versionChecks.forEach(Runnable::run);
         }
+    }
+
+    /** Returns what to run after the refresh. If the method does not write an entity, its version probably protects the caller's write. */
+    private Runnable checkVersion(LockedCall call, LoadedEntity entity) {
+        Object before = entity.version();
+        return () -> {
+            Object refreshed = entity.version();
+            if (Objects.equals(before, refreshed)) {
+                return;
+            }
+            EntityEntry entry = session.getPersistenceContextInternal().getEntry(entity.instance());
+            call.afterFlush.add(() -> {
+                if (entry.isExistsInDatabase() && Objects.equals(refreshed, entity.version())) {
+                    call.method.warnOnce("has refreshed the @Version of an outdated " + entity.entry().getEntityName() + ", so optimistic"
+                            + " locking no longer protects what its caller has checked: take the lock before the first read, or check again");
+                }
+            });
+        };
     }
 
     private void refresh(LockedMethod method, List<LoadedEntity> loaded, LockedTransaction transaction) {
@@ -98,32 +137,67 @@ final class HibernateEntities implements Entities {
                     + " that is deleted or hidden by a restriction, and it was changed afterwards");
         }
         // Both calls cascade: the eviction perhaps to an entity that still exists, and the refresh to a deleted one.
-        if (!differences.existing.stream().allMatch(entity -> session.contains(entity.instance()))) {
+        if (!Stream.concat(differences.same.stream(), differences.outdated.stream()).allMatch(entity -> session.contains(entity.instance()))) {
             throw conflict(method, "an entity that was loaded before the claim has been deleted");
         }
         try {
-            differences.outdated.forEach(entity -> session.refresh(entity.instance()));
+            differences.outdated.forEach(this::reload);
         } catch (EntityNotFoundException | UnresolvableObjectException deleted) {
             throw conflict(method, "an entity that was loaded before the claim has been deleted");
+        }
+        for (LoadedEntity entity : differences.newer) {
+            if (entity.isRefreshedOrEvicted()) {
+                throw conflict(method, "the refresh of an outdated entity has cascaded to a new or locked " + entity.entry().getEntityName());
+            }
         }
         guards.forEach(Runnable::run);
     }
 
-    private record Differences(List<LoadedEntity> deleted, List<LoadedEntity> existing, List<LoadedEntity> outdated) {}
+    private void reload(LoadedEntity entity) {
+        if (needsLockingRead(entity)) {
+            LockModeType lock = entity.rowLock();
+            // Hibernate uses a plain read for a row that it knows to be locked.
+            session.getPersistenceContextInternal().getEntry(entity.instance()).setLockMode(LockMode.READ);
+            session.refresh(entity.instance(), lock);
+        } else {
+            session.refresh(entity.instance());
+        }
+    }
+
+    /** At MySQL's REPEATABLE READ, a locking read returns the newest row, but a plain one returns the older snapshot. */
+    private boolean needsLockingRead(LoadedEntity entity) {
+        return entity.rowLock() != LockModeType.NONE && session.getJdbcServices().getDialect() instanceof MySQLDialect;
+    }
+
+    /** The {@code newer} entities are ahead of what a refresh would read. */
+    private record Differences(List<LoadedEntity> deleted, List<LoadedEntity> same, List<LoadedEntity> outdated, List<LoadedEntity> newer) {}
 
     /** Loads the entities again in a second session on the same connection. */
     private Differences compare(List<LoadedEntity> loaded) {
-        Differences found = new Differences(new ArrayList<>(), new ArrayList<>(), new ArrayList<>());
+        Differences found = new Differences(new ArrayList<>(), new ArrayList<>(), new ArrayList<>(), new ArrayList<>());
+        List<LoadedEntity> locked = new ArrayList<>();
         try (Session current = ((Session) session).sessionWithOptions().connection().openSession()) {
             current.setCacheMode(CacheMode.IGNORE);
             current.setHibernateFlushMode(FlushMode.MANUAL);
             loaded.stream().collect(Collectors.groupingBy(LoadedEntity::persister)).forEach((type, entities) -> prefetch(current, type, entities));
             for (LoadedEntity entity : loaded) {
-                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId());
-                (row == null ? found.deleted : found.existing).add(entity);
-                if (row != null && entity.differsFrom(row)) {
-                    found.outdated.add(entity);
+                if (entity.isNew() && (entity.isPartlyInserted() || entity.change().isPresent())) {
+                    found.newer.add(entity);
+                    continue;
                 }
+                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId());
+                boolean differs = row == null || entity.differsFrom(row);
+                if (differs && needsLockingRead(entity)) {
+                    locked.add(entity);
+                } else {
+                    (row == null ? found.deleted : differs ? found.outdated : found.same).add(entity);
+                }
+            }
+            // These come last, so that no plain refresh cascades to them afterwards.
+            for (LoadedEntity entity : locked) {
+                current.clear();
+                Object row = current.find(entity.persister().getMappedClass(), entity.entry().getId(), entity.rowLock());
+                (row == null ? found.deleted : entity.differsFrom(row) ? found.outdated : found.newer).add(entity);
             }
         }
         return found;

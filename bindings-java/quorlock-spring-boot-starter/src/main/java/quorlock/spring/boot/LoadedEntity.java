@@ -1,5 +1,6 @@
 package quorlock.spring.boot;
 
+import jakarta.persistence.LockModeType;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
@@ -18,13 +19,42 @@ import org.hibernate.type.CompositeType;
 import org.hibernate.type.Type;
 import org.jspecify.annotations.Nullable;
 
-/** An entity in a Hibernate session. It compares the entity with what was loaded, and with the database. */
-record LoadedEntity(SessionImplementor session, Object instance, EntityEntry entry) {
+/**
+ * An entity in a Hibernate session. It compares the entity with what was loaded, and with the database.
+ *
+ * @param isNew whether this transaction has inserted it, so that nobody else can have changed it
+ */
+record LoadedEntity(SessionImplementor session, Object instance, EntityEntry entry, boolean isNew) {
     /** A collection, or a property of the entity or of one of its embedded objects. */
     record Part(Type type, @Nullable Object value) {}
 
     EntityPersister persister() {
         return entry.getPersister();
+    }
+
+    @Nullable Object version() {
+        return persister().getVersion(instance);
+    }
+
+    /** Returns the row lock that the program has asked Hibernate for, or {@code NONE}. */
+    LockModeType rowLock() {
+        return switch (entry.getLockMode()) {
+            case PESSIMISTIC_READ -> LockModeType.PESSIMISTIC_READ;
+            case PESSIMISTIC_WRITE, PESSIMISTIC_FORCE_INCREMENT, UPGRADE_NOWAIT, UPGRADE_SKIPLOCKED -> LockModeType.PESSIMISTIC_WRITE;
+            default -> LockModeType.NONE;
+        };
+    }
+
+    /** With an IDENTITY key, Hibernate inserts a new entity immediately, but its collections only at the next flush. */
+    boolean isPartlyInserted() {
+        return parts()
+                .map(part -> part.value instanceof PersistentCollection<?> it ? session.getPersistenceContextInternal().getCollectionEntry(it) : null)
+                .anyMatch(collection -> collection != null && collection.getLoadedPersister() == null);
+    }
+
+    /** A refresh replaces Hibernate's entry, and an eviction removes it. */
+    boolean isRefreshedOrEvicted() {
+        return !entry.equals(session.getPersistenceContextInternal().getEntry(instance));
     }
 
     /** Returns a description of the first unflushed change. */

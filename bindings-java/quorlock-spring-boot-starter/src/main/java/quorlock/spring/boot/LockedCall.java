@@ -1,6 +1,8 @@
 package quorlock.spring.boot;
 
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
 import org.jspecify.annotations.Nullable;
 import quorlock.Lease;
 import quorlock.Lock;
@@ -18,7 +20,11 @@ final class LockedCall implements AutoCloseable {
     /** The transaction that was open before the call. */
     final @Nullable LockedTransaction callers = LockedTransaction.current();
 
+    /** What to run once the method has returned, and its changes are flushed or committed. */
+    final List<Runnable> afterFlush = new ArrayList<>();
+
     private final @Nullable LockedCall outer = INNERMOST.get();
+    private final CurrentLease.Binding binding;
 
     /** Whether the method has returned in a fenced transaction. */
     boolean hasReturnedFenced;
@@ -30,6 +36,7 @@ final class LockedCall implements AutoCloseable {
         this.names = names;
         this.lock = lock;
         this.lease = lease;
+        binding = CurrentLease.bind(lease);
     }
 
     static LockedCall enter(LockedMethod method, List<String> names, Lock lock, Lease lease) {
@@ -39,11 +46,7 @@ final class LockedCall implements AutoCloseable {
     }
 
     static LockedCall innermost() {
-        LockedCall call = INNERMOST.get();
-        if (call == null) {
-            throw new IllegalStateException("the current thread is not in a @WithLock method; a call on `this` takes no lock");
-        }
-        return call;
+        return Objects.requireNonNull(INNERMOST.get());
     }
 
     /** Returns whether a call further out holds the same locks. */
@@ -58,6 +61,7 @@ final class LockedCall implements AutoCloseable {
 
     @Override
     public void close() {
+        binding.close();
         if (outer == null) {
             INNERMOST.remove();
         } else {

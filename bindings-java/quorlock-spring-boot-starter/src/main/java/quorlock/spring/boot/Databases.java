@@ -1,0 +1,24 @@
+package quorlock.spring.boot;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+
+/** Recognizes the databases that the starter treats specially. */
+final class Databases {
+    private Databases() {}
+
+    /** Such a database lives and ends with this process. The driver decides, so no property can turn fencing off elsewhere. */
+    static boolean isInMemoryH2(Connection connection) throws SQLException {
+        return product(connection).equals("H2") && connection.getMetaData().getURL().startsWith("jdbc:h2:mem:");
+    }
+
+    static boolean isMySqlAtRepeatableRead(Connection connection) throws SQLException {
+        String product = product(connection);
+        return (product.equals("MySQL") || product.equals("MariaDB"))
+                && connection.getTransactionIsolation() == Connection.TRANSACTION_REPEATABLE_READ;
+    }
+
+    private static String product(Connection connection) throws SQLException {
+        return connection.getMetaData().getDatabaseProductName();
+    }
+}
