@@ -12,6 +12,8 @@ pub const ONE_HOLDER: &str = "at most one caller has a lease";
 pub const ONE_WINDOW: &str = "a stopped client costs one claim window";
 /// Otherwise each would find out only when it is the first.
 pub const LINE_REJOINS: &str = "once a line has found an entry missing, none of its callers sleeps without one";
+/// Otherwise an overloaded lock passes from one expiring waiter to the next, and nobody uses it.
+pub const NO_WASTED_HANDOFF: &str = "a waiter whose last request is answered returns no handoff";
 
 const MAX_CALLERS: usize = 5;
 const MAX_CLIENTS: usize = 3;
@@ -33,6 +35,10 @@ pub enum Rule {
     RecordHasFence,
     /// A handoff to an earlier version is not recorded, because its claim would leave the record.
     RecordOnlyIfDeleted,
+    /// A waiter's last request claims the lock if it was handed to that waiter.
+    LeaveClaims,
+    /// A last request without a reply is followed by a release.
+    UnansweredLeaveRolledBack,
 }
 
 /// How often each fault may happen.
@@ -42,6 +48,8 @@ pub struct Faults {
     pub pauses: u8,
     /// An acquire is cancelled.
     pub cancels: u8,
+    /// A wait expires while the queue is moving.
+    pub timeouts: u8,
     /// The lease of a running client expires.
     pub expiries: u8,
     /// The queue is deleted.
@@ -67,6 +75,8 @@ enum Phase {
     Rejoining,
     Waiting,
     Claiming,
+    /// It has stopped waiting for the reply to its last request.
+    RollingBack,
     Holding,
     Done,
 }
@@ -117,6 +127,10 @@ pub enum Event {
     Claim(usize),
     /// It releases the lock or leaves the queue.
     Release(usize),
+    /// Its wait expires, and the server runs its last request.
+    Leave(usize),
+    /// The same, but the reply comes too late.
+    LeaveUnanswered(usize),
     /// Its handoff or its lease expires.
     Expire(usize),
     /// A client stops.
@@ -183,8 +197,12 @@ impl System for Lines {
                 Phase::Waiting if caller.granted => add(Event::ReadGrant(i), false),
                 Phase::Waiting if caller.has_timer || self.is_legacy(i) => add(Event::Acquire(i), false),
                 Phase::Claiming => add(Event::Claim(i), false),
-                Phase::Holding => add(Event::Release(i), false),
+                Phase::Holding | Phase::RollingBack => add(Event::Release(i), false),
                 _ => {}
+            }
+            if state.left.timeouts > 0 && caller.phase == Phase::Waiting && !self.is_legacy(i) {
+                add(Event::Leave(i), true);
+                add(Event::LeaveUnanswered(i), true);
             }
             if state.left.cancels > 0 && matches!(caller.phase, Phase::Rejoining | Phase::Waiting | Phase::Claiming) {
                 add(Event::Release(i), true);
@@ -222,7 +240,21 @@ impl Step<'_> {
             Event::ReadGrant(i) => self.start_lease(i),
             Event::Claim(i) if usize::from(self.state.holder) == i + 1 => self.claim(i),
             Event::Claim(i) => self.state.callers[i].phase = Phase::Rejoining,
-            Event::Release(i) => self.release(i),
+            Event::Release(i) => {
+                let is_cancel = !matches!(self.state.callers[i].phase, Phase::Holding | Phase::RollingBack);
+                self.state.left.cancels -= u8::from(is_cancel);
+                self.release(i);
+            }
+            Event::Leave(i) => {
+                let was_granted = usize::from(self.state.holder) == i + 1;
+                self.leave(i);
+                self.expect(!was_granted || self.state.callers[i].phase == Phase::Holding, NO_WASTED_HANDOFF);
+            }
+            Event::LeaveUnanswered(i) => {
+                self.leave(i);
+                let rolls_back = self.has(Rule::UnansweredLeaveRolledBack);
+                self.state.callers[i].phase = if rolls_back { Phase::RollingBack } else { Phase::Done };
+            }
             Event::Expire(i) => self.expire(i),
             Event::Pause(client) => {
                 (self.state.paused[client], self.state.left.pauses) = (true, self.state.left.pauses - 1);
@@ -251,18 +283,35 @@ impl Step<'_> {
         line
     }
 
-    /// `acquire.lua`, and the line's reaction to its reply.
-    fn acquire(&mut self, i: usize) {
+    /// The first part of `acquire.lua`. Returns whether the caller has the lock.
+    fn take(&mut self, i: usize) -> bool {
         if self.state.holder == 0 && !self.model.is_legacy(i) {
             self.pass_over_unclaimed(i);
         }
-        let was_queued = self.state.callers[i].queued;
         if self.state.holder == 0 && self.head().is_none_or(|head| head == i) {
             self.grant(i);
         }
-        if usize::from(self.state.holder) == i + 1 {
+        usize::from(self.state.holder) == i + 1
+    }
+
+    /// `acquire.lua` as a waiter's last request.
+    fn leave(&mut self, i: usize) {
+        self.state.left.timeouts -= 1;
+        if self.has(Rule::LeaveClaims) && self.take(i) {
             return self.claim(i);
         }
+        self.release(i);
+        if self.state.holder == 0 {
+            self.hand_over(i);
+        }
+    }
+
+    /// `acquire.lua`, and the line's reaction to its reply.
+    fn acquire(&mut self, i: usize) {
+        if self.take(i) {
+            return self.claim(i);
+        }
+        let was_queued = self.state.callers[i].queued;
         let last = self.state.callers.iter().map(|it| it.ticket).max().unwrap_or_default();
         let caller = &mut self.state.callers[i];
         let is_news = caller.phase == Phase::Waiting && !was_queued;
@@ -345,7 +394,6 @@ impl Step<'_> {
 
     /// `release.lua`
     fn release(&mut self, i: usize) {
-        self.state.left.cancels -= u8::from(self.state.callers[i].phase != Phase::Holding);
         self.leave_line(i, Phase::Done);
         self.state.callers[i].queued = false;
         if usize::from(self.state.holder) == i + 1 {

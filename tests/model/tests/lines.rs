@@ -2,10 +2,11 @@
 
 use quorlock_model::engine::{Report, search};
 use quorlock_model::invariants::{FIFO, LIVENESS};
-use quorlock_model::lines::{Faults, LINE_REJOINS, Lines, ONE_HOLDER, ONE_WINDOW, Rule};
+use quorlock_model::lines::{Faults, LINE_REJOINS, Lines, NO_WASTED_HANDOFF, ONE_HOLDER, ONE_WINDOW, Rule};
 
-const NONE: Faults = Faults { pauses: 0, cancels: 0, expiries: 0, queue_losses: 0 };
+const NONE: Faults = Faults { pauses: 0, cancels: 0, timeouts: 0, expiries: 0, queue_losses: 0 };
 const PAUSE: Faults = Faults { pauses: 1, ..NONE };
+const TIMEOUT: Faults = Faults { timeouts: 1, ..NONE };
 const EXPIRY: Faults = Faults { expiries: 1, ..NONE };
 
 fn violated(callers: &'static str, faults: Faults, without: Option<Rule>) -> Option<&'static str> {
@@ -18,7 +19,7 @@ fn violated(callers: &'static str, faults: Faults, without: Option<Rule>) -> Opt
 
 #[test]
 fn lines_survive_a_pause_a_cancellation_an_expiry_and_a_lost_queue() {
-    assert_eq!(violated("aaabb", Faults { pauses: 1, cancels: 1, expiries: 1, queue_losses: 1 }, None), None);
+    assert_eq!(violated("aaabb", Faults { pauses: 1, cancels: 1, expiries: 1, queue_losses: 1, ..NONE }, None), None);
 }
 
 #[test]
@@ -64,4 +65,20 @@ fn a_claim_must_delete_the_record() {
 #[test]
 fn the_record_must_name_its_fence() {
     assert_eq!(violated("Abbcc", Faults { expiries: 1, ..PAUSE }, Some(Rule::RecordHasFence)), Some(FIFO));
+}
+
+#[test]
+fn lines_survive_timeouts_beside_other_faults_and_an_earlier_version() {
+    assert_eq!(violated("aabb", Faults { timeouts: 2, expiries: 1, queue_losses: 1, ..PAUSE }, None), None);
+    assert_eq!(violated("Abbc", Faults { timeouts: 2, ..PAUSE }, None), None);
+}
+
+#[test]
+fn a_waiter_must_claim_as_it_leaves() {
+    assert_eq!(violated("aab", TIMEOUT, Some(Rule::LeaveClaims)), Some(NO_WASTED_HANDOFF));
+}
+
+#[test]
+fn an_unanswered_last_request_must_be_rolled_back() {
+    assert_eq!(violated("aab", TIMEOUT, Some(Rule::UnansweredLeaveRolledBack)), Some(LIVENESS));
 }
