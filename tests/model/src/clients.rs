@@ -27,6 +27,8 @@ pub enum Event {
     Renew(usize),
     /// It releases its lease, its queue entry, or a grant that arrived too late.
     Release(usize),
+    /// Its wait expires, and the server admits it or removes it from the queue, in one script.
+    Leave(usize),
     /// The server runs an attempt that was sent before the client cancelled.
     LateEnqueue(usize),
     /// Its process crashes, and the server does not notice.
@@ -191,6 +193,12 @@ impl Model {
                 step.release_or_cancel(i);
             });
         }
+        if left.cancels > 0 && client.phase == Phase::Waiting && !self.kinds[i].legacy {
+            add_step(Event::Leave(i), true, &|step| {
+                step.state.left.cancels -= 1;
+                step.leave(i);
+            });
+        }
         if left.disconnects > 0 && client.phase != Phase::Subscribing {
             add_step(Event::LoseRequest(i), true, &|step| step.reconnect(i));
             add_step(Event::LoseReply(i), true, &|step| {
@@ -252,6 +260,16 @@ impl Step<'_> {
         } else {
             self.client(i).phase = Phase::Waiting;
             self.client(i).first = notified || self.next(0) == Some(i);
+        }
+    }
+
+    /// Makes a waiter's last attempt.
+    fn leave(&mut self, i: usize) {
+        if let Some(fence) = self.attempt(i, IfBusy::Return) {
+            self.check_lease_start(i, fence);
+            self.become_holder(i);
+        } else {
+            self.release_or_cancel(i);
         }
     }
 

@@ -205,6 +205,7 @@ impl Walk<'_> {
         match event {
             Event::TryOnce(i) => return Some((i, self.attempt(i, if model.kinds[i].polls { "2" } else { "0" }))),
             Event::Enqueue(i) | Event::Recheck(i) => return Some((i, self.attempt(i, "1"))),
+            Event::Leave(i) => return Some((i, self.attempt(i, "3"))),
             Event::LateEnqueue(i) => drop(self.attempt(i, "1")),
             Event::StartSubscribed(i) | Event::Subscribe(i) => self.subscribe(i),
             Event::ReadGrant(i) => {

@@ -1,6 +1,7 @@
 -- Acquires the lock if it is free and no live waiter is ahead. Otherwise, with if_busy = 1, queues the token at `ticket`, or at the end
 -- if that is 0. Replies {1, fence}, or {0, the lock's PTTL, rank in the queue or -1, ticket, the server's time}. The first fast path
 -- replies with the fence alone, which is cheaper than an array. The arguments after the third are optional.
+-- With if_busy = 3, a token that does not get the lock leaves the queue.
 -- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the sixth element of the busy
 -- reply is a fingerprint of the holder's token. A seventh element means that the token was queued already.
 local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
@@ -90,6 +91,9 @@ end
 
 -- From here on, `head` is set only if the lock is free and another waiter is first.
 if if_busy ~= '1' then
+  local rank = if_busy == '3' and redis.pcall('ZRANK', queue_key, token)
+  if type(rank) == 'number' then redis.call('ZREM', queue_key, token) end
+  if rank == 0 then notify_first(prefix, math.max(redis.call('PTTL', lock_key), 0)) end
   if head then hand_over(prefix, window_ms) end
   return with_fingerprint({0, redis.call('PTTL', lock_key), -1, 0, now_us()})
 end

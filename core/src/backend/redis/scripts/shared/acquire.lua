@@ -23,6 +23,10 @@ end
 if not is_granted and (blocker or not has_room(token)) then
   if if_busy ~= '1' then
     if if_busy == '2' and mode_of(token) == 'w' then block_readers() end
+    if if_busy == '3' and redis.pcall('ZREM', queue_key, token) == 1 then
+      local head = admit_waiters(prefix, window_ms)
+      if head then notify_first(prefix, next_expiry_ms(), head) end
+    end
     return with_fingerprint({0, next_expiry_ms(), -1, 0, now_us()})
   end
   local ticket, was_queued = enqueue(token, ticket)
