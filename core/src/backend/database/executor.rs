@@ -267,8 +267,12 @@ impl<S: DatabaseSession> Executor<S> {
         if let Priority::NewLease(limit) = operation.priority {
             self.connector.move_watch.before_new_lease(limit).await;
         }
-        // This follows the login, because the releases wait for the same connection.
-        if matches!(operation.priority, Priority::NewLease(_)) && self.traffic().background.count() > 0 {
+        // This follows the login, because the releases wait for the same connection. A queued waiter is woken by them instead: under
+        // overload they never end.
+        if matches!(operation.priority, Priority::NewLease(_))
+            && !operation.accepts_late_result
+            && self.traffic().background.count() > 0
+        {
             let releases = self.background_by_key.get_or_default(&operation.key);
             let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }
