@@ -53,6 +53,8 @@ pub(crate) trait Backend: Locks + Inspection + Values + Send + Sync {
 pub(crate) trait Locks {
     /// Takes the lock if it is free and no live waiter is ahead.
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
+    /// Whether an acquire supports [`IfBusy::Leave`](super::request::IfBusy::Leave).
+    fn leaves_atomically(&self) -> bool;
     /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership>;
     /// Keeps the lock for at least `ttl`. A `background` request tolerates a late reply.

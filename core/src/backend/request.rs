@@ -32,6 +32,8 @@ pub(crate) enum IfBusy {
     Queue(i64),
     /// Returns. The caller cannot receive notifications, and will ask again.
     Poll,
+    /// Leaves the queue in the same step. It needs [`Locks::leaves_atomically`](super::interface::Locks::leaves_atomically).
+    Leave,
 }
 
 /// A lock as its holder knows it.

@@ -98,6 +98,7 @@ impl<const IS_CONSENSUS: bool> Simulated<IS_CONSENSUS> {
 
 impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
     const HAS_EQUAL_NODES: bool = IS_CONSENSUS;
+    const LEAVES_ATOMICALLY: bool = !IS_CONSENSUS;
     const HAS_DURABLE_RELEASES: bool = false;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {
@@ -130,9 +131,12 @@ impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
     }
 
     /// It takes two round trips, so a release could overtake it.
-    async fn acquire(&self, Attempt { contender, ttl, label, ticket, .. }: Attempt<'_>) -> DbResult<AcquireReply> {
+    async fn acquire(
+        &self,
+        Attempt { contender, ttl, label, ticket, leaves, .. }: Attempt<'_>,
+    ) -> DbResult<AcquireReply> {
         let (Contender { key, token }, demand) = (contender, demand(contender.token));
-        let queues = ticket.map_or(-1, u64::cast_signed);
+        let queues = ticket.map_or(if leaves { -2 } else { -1 }, u64::cast_signed);
         call!(self.2, "PING")?;
         let reply = call!(self.2, "ACQUIRE", key, token, self.window(), ttl.as_micros(), demand.weight, demand.capacity, queues; label)?;
         Ok(match reply.iter().map(|word| number(word)).collect::<Vec<_>>()[..] {

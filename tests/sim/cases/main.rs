@@ -28,5 +28,6 @@ mod restarts;
 mod slow_links;
 mod support;
 mod timeouts;
+mod traffic;
 mod transactions;
 mod waiting;

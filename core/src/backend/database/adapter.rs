@@ -76,11 +76,12 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         let operation = Operation::on_token(&request.keys.lock, request.token);
         let operation =
             Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
+        let leaves = matches!(request.if_busy, IfBusy::Leave);
         let observer = self.0.database.setup.observer.clone();
         self.run(operation, move |session, op| async move {
             // In a burst, the line has changed by the time that the operation runs.
             let follows = ticket.is_some() && observer.follows(0, &op.token);
-            let attempt = Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows };
+            let attempt = Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, leaves };
             match session.acquire(attempt).await? {
                 AcquireReply::Granted { fence } if fence > MAX_FENCE => {
                     session.release(op.contender(), Duration::ZERO).await?;
@@ -89,6 +90,10 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
                 reply => Ok(reply),
             }
         })
+    }
+
+    fn leaves_atomically(&self) -> bool {
+        S::LEAVES_ATOMICALLY
     }
 
     fn claim(&self, grant: Grant<'_>, ttl: Duration, _as_acquire: Option<Duration>) -> Response<Ownership> {

@@ -34,6 +34,8 @@ pub(crate) struct Attempt<'a> {
     pub ticket: Option<u64>,
     /// Whether it waits behind another waiter of this client. It then needs only a queue entry, with [`Upkeep::Unwatched`].
     pub follows: bool,
+    /// Whether to leave the queue if the lock is busy. It needs [`DatabaseSession::LEAVES_ATOMICALLY`].
+    pub leaves: bool,
 }
 
 /// A contender's part in the admission rule.
@@ -108,6 +110,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     const HAS_EQUAL_NODES: bool = false;
     /// If not, a crash can undo a release, so each new connection repeats the latest ones.
     const HAS_DURABLE_RELEASES: bool = true;
+    /// Whether one transaction can either admit a waiter or remove it.
+    const LEAVES_ATOMICALLY: bool = false;
     /// The checks of [`DatabaseSession::examine`], which are unknown if that fails.
     const CHECKS: &[Check] = &[];
     /// Whether [`DatabaseSession::listen`] tests that notifications arrive.

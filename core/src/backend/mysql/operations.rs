@@ -252,7 +252,7 @@ impl DatabaseSession for MySql {
     }
 
     async fn acquire(&self, attempt: Attempt<'_>) -> DbResult<AcquireReply> {
-        let Attempt { contender, ttl, label, ticket, follows } = attempt;
+        let Attempt { contender, ttl, label, ticket, follows, .. } = attempt;
         let (window, mut inserted) = (self.database.setup.settings.claim_window, false);
         // One attempt in 16 sweeps, chosen by the token's random last digit.
         if contender.token.ends_with('0') {

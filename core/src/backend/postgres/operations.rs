@@ -33,6 +33,9 @@ const READ_WITH_TIME: &str = "SELECT quorlock.read($1), (date_part('epoch', cloc
 /// No function of the schema lists values, so this needs the permission to read the table.
 const SCAN_VALUES: &str =
     "SELECT key FROM quorlock.kept WHERE position($1 IN key) = 1 AND substr(key, length(key) - length($2) + 1) = $2";
+/// Both calls run under the key's advisory lock, which lasts until the commit. Every version of the schema has them.
+const TAKE_OR_LEAVE: &str = "SELECT *, CASE WHEN got IS NULL THEN quorlock.release($1, $2, 0, $8) END \
+    FROM quorlock.take($1, $2, $3, $4, $5, $6, $7, $8)";
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
 
@@ -80,9 +83,12 @@ async fn server_id(connection: &Connection) -> DbResult<Option<String>> {
 impl PostgreSql {
     async fn call(&self, function: &str, args: &[Argument<'_>]) -> DbResult<Vec<Row>> {
         let placeholders: Vec<_> = (1..=args.len()).map(|index| format!("${index}")).collect();
+        self.query(&format!("SELECT * FROM quorlock.{function}({})", placeholders.join(", ")), args).await
+    }
+
+    async fn query(&self, statement: &str, args: &[Argument<'_>]) -> DbResult<Vec<Row>> {
         let args: Vec<_> = args.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect();
-        let statement = format!("SELECT * FROM quorlock.{function}({})", placeholders.join(", "));
-        self.connection.query(&statement, &args).await.map_err(|error| schema::with_advice(error, &self.database))
+        self.connection.query(statement, &args).await.map_err(|error| schema::with_advice(error, &self.database))
     }
 
     async fn value<T: FromSqlOwned>(&self, function: &str, args: &[Argument<'_>]) -> DbResult<T> {
@@ -97,6 +103,7 @@ impl PostgreSql {
 impl DatabaseSession for PostgreSql {
     const HAS_DURABLE_RELEASES: bool = false;
     const CHECKS: &[Check] = &[Check::Persistence, Check::Replication, Check::Connections];
+    const LEAVES_ATOMICALLY: bool = true;
     const TESTS_NOTIFICATIONS: bool = true;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(PostgreSql, Driver)> {
@@ -162,12 +169,15 @@ impl DatabaseSession for PostgreSql {
         }))
     }
 
-    async fn acquire(&self, Attempt { contender, ttl, label, ticket, .. }: Attempt<'_>) -> DbResult<AcquireReply> {
+    async fn acquire(
+        &self,
+        Attempt { contender, ttl, label, ticket, leaves, .. }: Attempt<'_>,
+    ) -> DbResult<AcquireReply> {
         let Contender { key, token } = contender;
         let (demand, window) = (demand(token), self.claim_window());
         let (weight, capacity) = (number(demand.weight), number(demand.capacity));
         let args = [bytes(key), text(token), weight, capacity, time(ttl), bytes(label), number(ticket), window];
-        let rows = self.call("take", &args).await?;
+        let rows = if leaves { self.query(TAKE_OR_LEAVE, &args).await? } else { self.call("take", &args).await? };
         let [fence, ahead, assigned, retry_in] = [0, 1, 2, 3].map(|index| unsigned(rows.first(), index));
         Ok(match fence? {
             0 => {

@@ -135,6 +135,7 @@ impl Locks for Redis {
             IfBusy::Return => (0, 0),
             IfBusy::Queue(ticket) => (1, ticket),
             IfBusy::Poll => (2, 0),
+            IfBusy::Leave => (3, 0),
         };
         let [ttl_ms, fence_ttl_ms] = [ttl, ttl + self.setup.settings.keep_fence].map(|ttl| ttl.as_millis() as u64);
         let call = fenced(by_mode(keys, &lua::ACQUIRE, &lua::SHARED_ACQUIRE), keys, handoff_keys(keys));
@@ -151,6 +152,10 @@ impl Locks for Redis {
             call.priority = Priority::Renewal;
         }
         self.send(call, decode::acquire)
+    }
+
+    fn leaves_atomically(&self) -> bool {
+        true
     }
 
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership> {

@@ -25,6 +25,8 @@ use tokio::time::Instant;
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A waiter that wakes later than this was suspended, not just slow.
 const SUSPEND_THRESHOLD: Duration = Duration::from_millis(100);
+/// How long its last round may take. An overloaded process wakes late too, and its requests may wait behind thousands of others.
+const RESUMED_ROUND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a non-blocking acquire retries after a split vote. It exceeds the default claim window, which ends a frozen waiter's grant.
 const SPLIT_VOTE_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -76,8 +78,9 @@ impl AcquireState<'_> {
         let result = self.wait().await;
         // A process that was suspended past the end of its wait has not seen whether the lock became free in time.
         if self.wait_deadline.take().is_some_and(|deadline| Instant::now() > deadline + SUSPEND_THRESHOLD)
+            && !self.saw_queue_move
             && matches!(&result, Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable))
-            && let Ok(lease) = self.round().await
+            && let Ok(Ok(lease)) = tokio::time::timeout(RESUMED_ROUND_TIMEOUT, self.round()).await
         {
             return Ok(lease);
         }

@@ -32,7 +32,7 @@ pub(super) struct AcquireState<'a> {
     pub name: &'a str,
     pub keys: &'a Keys,
     pub settings: &'a LockSettings,
-    /// `None` if the wait is unlimited or zero.
+    /// `None` if the wait is unlimited or zero. Overtime moves it.
     pub wait_deadline: Option<Instant>,
     pub started: Moment,
     /// The arrival time in µs, which orders the wait queue. It is 0 until a single server has reported its time.
@@ -46,6 +46,8 @@ pub(super) struct AcquireState<'a> {
     pub last_failure: AttemptFailure,
     /// Whether one rival was seen on a majority, so that a Busy error would be true.
     pub saw_holder: bool,
+    /// Whether the queue was moving when the wait ended. A process that wakes late was then overloaded, not suspended.
+    pub saw_queue_move: bool,
     /// Whether notifications cannot reach this client.
     pub polling: bool,
     warned: bool,
@@ -76,6 +78,7 @@ impl<'a> AcquireState<'a> {
             outcome_unknown: false,
             last_failure: AttemptFailure::NoQuorum,
             saw_holder: client.backends.len() == 1,
+            saw_queue_move: false,
             polling: false,
             warned: false,
         }

@@ -1,7 +1,8 @@
-//! No call outlasts its `wait`. Only a pause of the caller's own process is an excuse, and only for its length.
+//! No call outlasts its `wait`. Only a pause of the caller's own process is an excuse, for its length, and a moving queue, for its overtime.
 
 use super::{Rules, Trace, Verdict, ensure};
 use crate::clock::{MS, SECOND, Us};
+use crate::database::Database;
 use crate::faults::Kind;
 use crate::history::Event;
 use crate::plan::Workload;
@@ -29,6 +30,23 @@ impl Trace<'_> {
         pauses.map(move |(began, pause)| to.min(began + pause.lasts) - from.max(*began)).filter(|time| *time >= 0)
     }
 
+    /// Returns how long a wait may continue after its `deadline`. That is 0 unless a queue has moved during the call, or in the second before it.
+    fn overtime(&self, began: Us, deadline: Us) -> Us {
+        // A fault can delay the news of a move, and lengthens the measured round trip.
+        let is_calm = self.is_undisturbed(0, deadline);
+        let from = if is_calm { began - SECOND - self.plan.tolerance() } else { 0 };
+        let has_moved = self.scripts().any(|(at, run)| {
+            (from..=deadline).contains(&at)
+                && (!run.notified.is_empty() || run.before.queue.iter().any(|token| !run.after.queue.contains(token)))
+        });
+        match (has_moved, is_calm) {
+            (false, _) => 0,
+            (true, true) if self.plan.database == Some(Database::Consensus) => SECOND.min(5 * self.plan.tolerance()),
+            (true, true) => (2 * self.plan.tolerance()).max(50 * MS),
+            (true, false) => SECOND,
+        }
+    }
+
     /// The timeout of a call grows while a database is slow.
     pub(super) fn longest_timeout(&self) -> Us {
         if self.plan.database.is_some() { 5 * SECOND } else { SECOND }
@@ -49,7 +67,7 @@ impl Trace<'_> {
     }
 }
 
-/// Waiting for one lock on one server ends exactly on time, whatever the faults. Other calls finish their attempt first.
+/// Waiting for one lock on one server ends exactly on time, unless its queue is moving. Other calls finish their attempt first.
 fn waits(trace: &Trace) -> Verdict {
     use Workload::*;
     let plan = trace.plan;
@@ -73,7 +91,7 @@ fn waits(trace: &Trace) -> Verdict {
             _ => 0,
         };
         ensure!(
-            late <= paused + requests + split_vote + turnstile,
+            late <= paused + requests + split_vote + turnstile + trace.overtime(began, began + wait),
             at,
             "wait: the call of process {process} at {began} outlasts its wait of {wait} by {late}, with {error:?}"
         );

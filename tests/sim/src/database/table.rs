@@ -154,10 +154,11 @@ impl Table {
         }
     }
 
-    /// A negative `ticket` does not join the queue. Returns the fence, or else the waiters ahead, the ticket, the time until the next
-    /// attempt, and whether the caller was queued already.
+    /// A negative `ticket` does not join the queue, and -2 leaves it. Returns the fence, or else the waiters ahead, the ticket, the time
+    /// until the next attempt, and whether the caller was queued already.
     pub fn acquire(&mut self, token: &str, ttl: Us, (weight, capacity): (Us, Us), ticket: Us, label: &str) -> Vec<Us> {
         let (now, queues, existing) = (self.now, ticket >= 0, self.rows.iter().find(|row| row.token == token).cloned());
+        let leaves = ticket == -2;
         let was_queued = queues && existing.as_ref().is_some_and(|row| row.fence == 0);
         let ticket = if ticket > 0 { ticket } else { self.rows.last().map_or(now, |last| now.max(last.ticket + 1)) };
         let new = Row {
@@ -185,6 +186,9 @@ impl Table {
                 let ahead =
                     self.rows.iter().filter(|row| row.fence == 0 && !row.is_called && row.ticket < own.ticket).count();
                 let retry_in = self.rows.iter().map(|row| row.ends - now).fold(10 * SECOND, Us::min);
+                if leaves {
+                    self.release(token, 0);
+                }
                 return vec![ahead as Us, own.ticket, retry_in, was_queued.into()];
             }
         }

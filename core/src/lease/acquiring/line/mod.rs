@@ -4,6 +4,7 @@
 //! servers reply and whether their entries still exist. So a line costs the servers the same, however long it is. If waiting falls back to
 //! polling, the callers take turns. [`LineState`] makes the decisions.
 
+mod pace;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ pub(super) use state::Standing;
 use crate::backend::{keys::Keys, mode::Mode, reply::Busy};
 use crate::error::backend::BackendError;
 use crate::runtime::{clock::Moment, sync::Locked};
+use pace::Pace;
 use smallvec::SmallVec;
 use state::{Arrival, LineState};
 use std::collections::BTreeMap;
@@ -38,6 +40,7 @@ struct Line {
     /// Notified when this client releases the lock.
     released: Notify,
     state: Mutex<LineState>,
+    pace: Mutex<Pace>,
 }
 
 /// One caller in its line. Dropping it leaves the line.
@@ -64,7 +67,12 @@ impl Lines {
         let of_key = lines.entry(keys.lock.clone()).or_default();
         let limit = if let Mode::Permits { total, .. } = keys.mode { total } else { 0 };
         let index = of_key.iter().position(|counted| counted.limit == limit).unwrap_or_else(|| {
-            let line = Line { first_attempt: Semaphore::new(0), released: Notify::new(), state: Mutex::default() };
+            let line = Line {
+                first_attempt: Semaphore::new(0),
+                released: Notify::new(),
+                state: Mutex::default(),
+                pace: Mutex::default(),
+            };
             of_key.push(Counted { line: Arc::new(line), limit, callers: 0, next_arrival: 0 });
             of_key.len() - 1
         });
@@ -100,6 +108,10 @@ impl Member<'_> {
 
     fn state(&self) -> MutexGuard<'_, LineState> {
         self.place.line.state.locked()
+    }
+
+    pub(super) fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.place.line.pace.locked()
     }
 
     /// Whether other callers of this client wanted the lock earlier.

@@ -179,6 +179,7 @@ impl QueuedAcquire<'_> {
     /// Records that the server has granted us the lock for the claim window.
     pub(super) fn on_granted(&mut self, server: usize, fence: u64) {
         let entry = &mut self.entries[server];
+        entry.needs_release = true;
         entry.state = if fence < self.fence_limit { State::Granted(fence) } else { State::Ahead };
         entry.next_check = Some(Instant::now() + self.client.settings.claim_window);
     }

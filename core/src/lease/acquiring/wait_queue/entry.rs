@@ -11,6 +11,8 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Request {
     Acquire,
+    /// An acquire that leaves the queue if it fails.
+    Leave,
     Claim,
     Yield,
 }
@@ -32,6 +34,8 @@ pub(super) enum State {
 pub(super) struct QueueEntry {
     pub subscription: Subscription,
     pub state: State,
+    /// The number of waiters ahead, when the server last counted them.
+    pub rank: Option<u32>,
     /// Whether the server has ever replied that others have the lock.
     pub was_busy: bool,
     /// The connection on which the last acquire was sent, if we were subscribed on it.
@@ -52,6 +56,8 @@ pub(super) struct QueueEntry {
     pub sent_at: Moment,
     /// The server may hold our queue entry or grant, so cancelling must release there.
     pub needs_release: bool,
+    /// A request has failed or lost its connection, and may still arrive.
+    pub in_doubt: bool,
     pub last_result: Option<Result<(), BackendError>>,
 }
 
@@ -60,6 +66,7 @@ impl QueueEntry {
         QueueEntry {
             subscription,
             state: State::Absent,
+            rank: None,
             was_busy: false,
             sent_on: None,
             requeued_on: None,
@@ -71,6 +78,7 @@ impl QueueEntry {
             inquired: false,
             sent_at: now,
             needs_release: false,
+            in_doubt: false,
             last_result: None,
         }
     }

@@ -8,11 +8,12 @@
 //!
 //! **Notifications can be lost**, for example with a waiter that dies. So the first waiter of each [line](super::line) also checks the lock
 //! when it is known to expire, and at least every 5 s, plus a stagger of up to 1 s. After a reconnect, every waiter asks again with the
-//! same ticket, which keeps its position. A wait that ends leaves the queue with a release, which also passes on any grant. A waiter costs
-//! each server three commands, however many wait: to join, to claim and to release.
+//! same ticket, which keeps its position. A wait that ends leaves the queue with a release, which also passes on any grant, or goes
+//! into [`overtime`]. A waiter costs each server three commands, however many wait: to join, to claim and to release.
 
 mod claims;
 mod entry;
+mod overtime;
 mod position;
 mod queued_acquire;
 
@@ -47,6 +48,9 @@ pub(super) async fn wait(
         match waiter.step() {
             Step::Pending => {}
             Step::Acquired(claim) => return Outcome::Acquired(waiter.into_lease(acquire.name, claim)),
+            Step::ReplaceToken | Step::CannotSubscribe if waiter.overtime.is_some() => {
+                break AttemptFailure::WaitExpired;
+            }
             Step::ReplaceToken => {
                 waiter = waiter.with_fresh_token(acquire);
                 continue;
@@ -65,6 +69,9 @@ pub(super) async fn wait(
         if sent {
             acquire.count_attempt();
         }
+        if waiter.overtime.is_some_and(|overtime| !waiter.may_still_acquire(overtime)) {
+            break AttemptFailure::WaitExpired;
+        }
         acquire.warn_of_own_lease();
         let give_up_at = acquire.outage_tolerated_until(waiter.outage_since);
         let give_up_at = give_up_at.map(|at| Instant::now() + at.since(acquire.client.clock.now()) + INITIAL_BACKOFF);
@@ -74,9 +81,14 @@ pub(super) async fn wait(
         tokio::select! {
             biased;
             () = expired(acquire.wait_deadline) => {
+                if waiter.overtime.is_some() {
+                    break AttemptFailure::WaitExpired;
+                }
                 waiter.update_line();
                 waiter.time_out_late_requests();
-                break waiter.timeout_reason(acquire.last_failure);
+                let reason = waiter.timeout_reason(acquire.last_failure);
+                let Some(end) = waiter.start_overtime(reason) else { break reason };
+                acquire.wait_deadline = Some(end);
             }
             Some((server, (request, result))) = waiter.in_flight.next() => waiter.on_result(server, request, result),
             (server, message) = waiter.mailbox.recv() => waiter.on_message(server, message),
@@ -85,6 +97,7 @@ pub(super) async fn wait(
             () = expired(next_check.into_iter().chain(give_up_at).min()) => {}
         }
     };
+    acquire.saw_queue_move = line.pace().is_moving(Instant::now());
     waiter.record_causes(acquire);
-    Outcome::Failed(reason)
+    Outcome::Failed(waiter.overtime.map_or(reason, |overtime| overtime.reason))
 }

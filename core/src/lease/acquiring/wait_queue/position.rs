@@ -2,7 +2,7 @@
 
 use super::entry::{Request, State};
 use super::queued_acquire::{QueuedAcquire, Reply, ReplyResult};
-use crate::backend::reply::{AcquireReply, Busy, Expiry};
+use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
 use crate::backend::request::{Acquire, IfBusy};
 use crate::backend::subscriptions::SubscriptionState;
 use crate::lease::acquiring::wakeups::Message;
@@ -36,18 +36,31 @@ impl QueuedAcquire<'_> {
     /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any,
     /// and when the next one is due.
     pub(super) fn send_due_acquires(&mut self) -> (bool, Option<Instant>) {
-        let (client, now, mut sent, mut next) = (self.client, Instant::now(), false, None);
+        let (client, now, mut sent, mut next) =
+            (self.client, Instant::now(), false, self.overtime.map(|it| it.last_request));
+        if next.is_some_and(|last_request| now >= last_request) {
+            self.entries.iter_mut().for_each(|entry| drop(entry.subscription.observe()));
+            return (false, None);
+        }
+        let is_leaving = self.is_leaving();
         // A server of a quorum grants only the claim window, because a rival may have the other servers.
         let ttl = if self.entries.len() == 1 { self.server_ttl } else { client.settings.claim_window };
         for (server, backend) in client.backends.iter().enumerate() {
+            let standing = self.line.standing(server);
+            let movement_check = standing.is_first.then(|| self.movement_check(server, now)).flatten();
             let entry = &mut self.entries[server];
             if let Some(moved) = backend.connection().move_subscription(&entry.subscription, &self.keys.lock) {
                 entry.subscription = moved;
             }
             let connection =
                 if let SubscriptionState::Confirmed(id) = entry.subscription.observe() { Some(id) } else { None };
-            let check_at = entry.next_check(&self.line.standing(server), now);
-            if entry.can_send() && connection.is_some() && connection != entry.sent_on {
+            let check_at = entry.next_check(&standing, now).into_iter().chain(movement_check).min();
+            if is_leaving {
+                if !entry.can_send() || entry.state != State::Queued {
+                    continue;
+                }
+                self.line.forget_entry(server);
+            } else if entry.can_send() && connection.is_some() && connection != entry.sent_on {
                 // Every waiter asks on a new connection.
                 self.line.forget_entry(server);
             } else if check_at.is_none_or(|at| now < at) {
@@ -55,25 +68,31 @@ impl QueuedAcquire<'_> {
                 continue;
             }
             sent = true;
+            let (request, if_busy) = match connection {
+                _ if is_leaving => (Request::Leave, IfBusy::Leave),
+                // Joining the queue before the subscription is confirmed could lose the wake-up.
+                None => (Request::Acquire, IfBusy::Return),
+                Some(_) => (Request::Acquire, IfBusy::Queue(self.ticket)),
+            };
+            entry.in_doubt |= entry.needs_release && entry.sent_on != connection;
             entry.sent_on = connection;
             entry.sent_at = client.clock.now();
             // The server may grant the lock before we see its reply.
             entry.needs_release = true;
-            let is_claim = std::mem::take(&mut entry.is_woken);
+            let is_claim = std::mem::take(&mut entry.is_woken) || self.overtime.is_some();
             let response = backend.acquire(&Acquire {
                 keys: self.keys,
                 token: &self.token,
                 ttl,
                 proposal_us: 0,
                 label: self.label(),
-                // Joining the queue before the subscription is confirmed could lose the wake-up.
-                if_busy: connection.map_or(IfBusy::Return, |_| IfBusy::Queue(self.ticket)),
+                if_busy,
                 new_lease_ttl: Some(self.settings.ttl),
                 wait_deadline: self.wait_deadline,
                 background: true,
                 is_claim,
             });
-            self.send(server, Request::Acquire, response.map_ok(|reply| Reply::Position(reply, false)));
+            self.send(server, request, response.map_ok(|reply| Reply::Position(reply, false)));
         }
         (sent, next)
     }
@@ -98,7 +117,16 @@ impl QueuedAcquire<'_> {
                         self.start_claim(fence, self.entries[server].sent_at);
                     }
                     AcquireReply::Granted { fence } => self.on_granted(server, fence),
-                    AcquireReply::Busy(busy) => self.on_busy(server, &busy),
+                    AcquireReply::Busy(busy) => {
+                        // A backend may queue a follower without a request.
+                        let is_timed = request != Request::Yield && busy.upkeep != Upkeep::Unwatched;
+                        self.line.pace().record_reply(is_timed.then(|| self.client.clock.now().since(entry.sent_at)));
+                        self.on_busy(server, &busy);
+                        if request == Request::Leave {
+                            let entry = &mut self.entries[server];
+                            entry.needs_release = entry.in_doubt || entry.connection() != entry.sent_on;
+                        }
+                    }
                 }
             }
             Err(error) => {
@@ -107,7 +135,7 @@ impl QueuedAcquire<'_> {
                     self.requeue(server);
                 }
                 let entry = &mut self.entries[server];
-                entry.state = State::Absent;
+                (entry.state, entry.in_doubt) = (State::Absent, true);
                 entry.next_check = Some(Instant::now() + self.client.rng.jitter(entry.backoff));
                 entry.backoff = (entry.backoff * 2).min(MAX_BACKOFF);
                 entry.last_result = Some(Err(error));
@@ -149,6 +177,10 @@ impl QueuedAcquire<'_> {
         entry.inquired &= !queued;
         entry.state = if queued { State::Queued } else { State::Absent };
         entry.was_busy = true;
+        let earlier_rank = std::mem::replace(&mut entry.rank, busy.rank.filter(|_| busy.upkeep != Upkeep::Unwatched));
+        if entry.rank.is_some() && entry.rank < earlier_rank {
+            self.line.pace().record_move(Instant::now());
+        }
         let delay = match busy.expiry {
             // Notifications do not reach us yet, so poll.
             _ if !queued && entry.sent_on.is_none() => MAX_BACKOFF,
@@ -168,6 +200,7 @@ impl QueuedAcquire<'_> {
     }
 
     pub(super) fn on_message(&mut self, server: usize, message: Message) {
+        self.line.pace().record_move(Instant::now());
         let (client, interval) = (self.client, self.first_check_interval());
         let entry = &mut self.entries[server];
         match message {

@@ -4,7 +4,7 @@ use super::entry::{QueueEntry, Request, State};
 use crate::backend::checks::POLLS;
 use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
-use crate::backend::{keys::Keys, token, vote::Vote};
+use crate::backend::{keys::Keys, request::Release, token, vote::Vote};
 use crate::lease::acquiring::line::Member;
 use crate::lease::acquiring::rivals::Rivals;
 use crate::lease::acquiring::round::{FENCE_AHEAD, RESTARTED};
@@ -14,7 +14,7 @@ use crate::lease::client_state::ClientState;
 use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
-use crate::lease::rollback::roll_back;
+use crate::lease::rollback::{remember_release, roll_back};
 use crate::quorum::{in_flight::InFlight, votes};
 use crate::runtime::{clock::Moment, events};
 use crate::{error::backend::BackendError, options::LockSettings};
@@ -40,6 +40,15 @@ pub(super) struct Claim {
     pub deadline: Moment,
 }
 
+/// The [overtime](super::overtime) of an expired wait.
+#[derive(Clone, Copy)]
+pub(super) struct Overtime {
+    /// What the call reports if it gets no lease.
+    pub reason: AttemptFailure,
+    /// No acquire is sent from this time on.
+    pub last_request: Instant,
+}
+
 /// One owner token in the servers' queues. Dropping it leaves the queues, and releases the lock wherever it was granted.
 pub(super) struct QueuedAcquire<'a> {
     pub client: &'a Arc<ClientState>,
@@ -50,6 +59,7 @@ pub(super) struct QueuedAcquire<'a> {
     pub token: String,
     pub mailbox: Mailbox,
     pub wait_deadline: Option<Instant>,
+    pub overtime: Option<Overtime>,
     /// Sent with every acquire, because a handoff removes our entry from the queue.
     pub ticket: i64,
     pub entries: Vec<QueueEntry>,
@@ -91,6 +101,7 @@ impl<'a> QueuedAcquire<'a> {
             entries: entries.collect(),
             in_flight: InFlight::new(),
             claim: None,
+            overtime: None,
             rivals: Rivals::new(client.backends.len()),
             fence_limit: u64::MAX,
             outage_since: None,
@@ -178,6 +189,8 @@ impl<'a> QueuedAcquire<'a> {
     }
 
     pub(super) fn into_lease(mut self, name: &str, Claim { fence, started, deadline }: Claim) -> Lease {
+        self.line.pace().record_move(Instant::now());
+        self.overtime = None;
         let may_hold = self.entries.iter_mut().map(|entry| std::mem::take(&mut entry.needs_release)).collect();
         let present = presence_flags(self.entries.len(), |server| self.entries[server].state == State::Claimed(fence));
         // The claims on the other servers continue.
@@ -222,5 +235,10 @@ impl Drop for QueuedAcquire<'_> {
     fn drop(&mut self) {
         (0..self.entries.len()).for_each(|server| self.line.forget_entry(server));
         roll_back(self.client, self.keys, &self.token, self.server_ttl, |i| self.entries[i].needs_release);
+        if self.overtime.is_some() {
+            // A restart or a failover may bring back an entry that our last request has removed.
+            let release = Release { keys: self.keys, token: self.token.as_bytes(), delay: Duration::ZERO };
+            remember_release(self.client, release, self.server_ttl, |server| !self.entries[server].needs_release);
+        }
     }
 }
