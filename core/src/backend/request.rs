@@ -30,6 +30,8 @@ pub(crate) enum IfBusy {
     Return,
     /// Joins the queue with this ticket. A ticket of 0 joins at the end.
     Queue(i64),
+    /// The same as the token's first request, so the server has nothing of it yet.
+    Join(i64),
     /// Returns. The caller cannot receive notifications, and will ask again.
     Poll,
     /// Leaves the queue in the same step. It needs [`Locks::leaves_atomically`](super::interface::Locks::leaves_atomically).

@@ -70,18 +70,25 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
         let (ttl, label) = (whole_ms(request.ttl), request.label.to_owned());
         S::expect_acquire(&self.0.database, ttl);
-        let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
+        let ticket = if let IfBusy::Queue(ticket) | IfBusy::Join(ticket) = request.if_busy {
+            Some(ticket.max(0) as u64)
+        } else {
+            None
+        };
         let priority =
             request.new_lease_ttl.map_or(Priority::Normal, |ttl| Priority::of_new_lease(ttl, request.wait_deadline));
         let operation = Operation::on_token(&request.keys.lock, request.token);
         let operation =
             Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
         let leaves = matches!(request.if_busy, IfBusy::Leave);
+        let joins = matches!(request.if_busy, IfBusy::Join(_));
         let observer = self.0.database.setup.observer.clone();
         self.run(operation, move |session, op| async move {
             // In a burst, the line has changed by the time that the operation runs.
             let follows = ticket.is_some() && observer.follows(0, &op.token);
-            let attempt = Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, leaves };
+            let is_new = joins && !op.resent;
+            let attempt =
+                Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, is_new, leaves };
             match session.acquire(attempt).await? {
                 AcquireReply::Granted { fence } if fence > MAX_FENCE => {
                     session.release(op.contender(), Duration::ZERO).await?;

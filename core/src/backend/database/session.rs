@@ -34,6 +34,8 @@ pub(crate) struct Attempt<'a> {
     pub ticket: Option<u64>,
     /// Whether it waits behind another waiter of this client. It then needs only a queue entry, with [`Upkeep::Unwatched`].
     pub follows: bool,
+    /// Whether it joins the queue, and no earlier request has had its token.
+    pub is_new: bool,
     /// Whether to leave the queue if the lock is busy. It needs [`DatabaseSession::LEAVES_ATOMICALLY`].
     pub leaves: bool,
 }

@@ -1,6 +1,7 @@
 //! The MySQL and MariaDB backend.
 
 mod authentication;
+mod backlog;
 mod checks;
 mod connection;
 mod errors;

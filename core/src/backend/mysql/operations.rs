@@ -253,6 +253,9 @@ impl DatabaseSession for MySql {
 
     async fn acquire(&self, attempt: Attempt<'_>) -> DbResult<AcquireReply> {
         let Attempt { contender, ttl, label, ticket, follows, .. } = attempt;
+        if let Some(reply) = self.queue.defer(&attempt) {
+            return Ok(reply);
+        }
         let (window, mut inserted) = (self.database.setup.settings.claim_window, false);
         // One attempt in 16 sweeps, chosen by the token's random last digit.
         if contender.token.ends_with('0') {
@@ -282,9 +285,10 @@ impl DatabaseSession for MySql {
             if !not_before.is_zero() {
                 let mut retry_in = not_before.min(CHECK_INTERVAL);
                 let Some(ticket) = ticket else { return Ok(AcquireReply::Busy(busy(None, 0, retry_in))) };
-                let was_queued = is_first.is_some();
+                let (was_queued, ticket) = (is_first.is_some(), if ticket == 0 { row.now } else { ticket });
                 if !was_queued {
-                    self.queue.join(contender, row.queue_lock);
+                    self.queue.update_backlog(contender.key, &row.queue_lock);
+                    self.queue.join(contender, row.queue_lock, ticket);
                 }
                 // Without a connection, the client's first waiter polls, and the others sleep.
                 let lacks_connection = !self.queue.has_connection(contender.token);
@@ -292,8 +296,7 @@ impl DatabaseSession for MySql {
                     retry_in = retry_in.min(POLL_INTERVAL);
                 }
                 let upkeep = if lacks_connection && follows { Upkeep::Unwatched } else { Upkeep::Shared };
-                let busy =
-                    busy(Some((jumps_queue || follows).into()), if ticket == 0 { row.now } else { ticket }, retry_in);
+                let busy = busy(Some((jumps_queue || follows).into()), ticket, retry_in);
                 return Ok(AcquireReply::Busy(Busy { was_queued, upkeep, ..busy }));
             }
             let (fence, name, old_fence) = (row.now.max(row.fence + 1), hex(contender.key), row.fence);
@@ -316,7 +319,9 @@ impl DatabaseSession for MySql {
     }
 
     async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
-        self.queue.leave(contender.token).await;
+        if self.queue.leave(contender).await {
+            return Ok(false);
+        }
         // Clearing the token keeps the lock free even if the server's clock is set back.
         let token = if delay.is_zero() { "''" } else { "token" };
         let update = self.update(format!("token = {token}, ends = {}", from_now(delay)), holds(contender));

@@ -8,11 +8,13 @@
 //! Polling would dominate the handoff after a short hold. So a waiter also takes a *handoff lock*, named after its token, and keeps it for
 //! the first moments of its lease. The next waiter blocks on that instead of sleeping between polls. It is only a wake-up: the row decides.
 
+use super::backlog::Backlog;
 use super::connection::{Connection, hex};
 use super::pool::Pool;
 use super::schema::{HANDOFF_LOCK, NOW, QUEUE_LOCK};
 use super::sessions::WAITS_FOR;
-use crate::backend::database::{Contender, Database, DbResult, Node, ignore_server_error};
+use crate::backend::database::{Attempt, Contender, Database, DbResult, Node, following, ignore_server_error};
+use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use futures_util::future::join;
@@ -51,6 +53,8 @@ pub(super) struct Queue {
     waiters: Mutex<HashMap<String, Entry>>,
     /// The former waiters that may still have their handoff lock, by token.
     holders: Mutex<HashMap<String, Entry>>,
+    /// By key. None is empty.
+    backlogs: Mutex<HashMap<String, Backlog>>,
 }
 
 struct Connections {
@@ -64,6 +68,8 @@ struct Connections {
 }
 
 struct Entry {
+    key: String,
+    ticket: u64,
     queue_lock: String,
     progress: Arc<Progress>,
     stage: watch::Sender<Stage>,
@@ -101,7 +107,7 @@ impl Queue {
         let (slots, spares, interrupting) =
             (Arc::new(Semaphore::new(MAX_CONNECTIONS)), Mutex::default(), Default::default());
         let connections = Arc::new(Connections { database, node, pool, slots, spares, interrupting });
-        Queue { connections, waiters: Mutex::default(), holders: Mutex::default() }
+        Queue { connections, waiters: Mutex::default(), holders: Mutex::default(), backlogs: Mutex::default() }
     }
 
     /// How long the server keeps the session of a first waiter that has stopped polling.
@@ -130,12 +136,67 @@ impl Queue {
         Ok(sessions.iter().map(|session| session.text.rsplit('\'').nth(1).unwrap_or_default().to_owned()).collect())
     }
 
+    /// Returns the reply for a waiter that belongs in its lock's backlog. The client's first waiter moves from there to the queue.
+    pub(super) fn defer(&self, &Attempt { contender, follows, is_new, .. }: &Attempt) -> Option<AcquireReply> {
+        let (Contender { key, token }, mut backlogs) = (contender, self.backlogs.locked());
+        if follows && is_new && !backlogs.contains_key(key) && self.count(key) >= MAX_CONNECTIONS {
+            let waiters = self.waiters.locked();
+            let last = waiters.values().filter(|entry| entry.key == key).max_by_key(|entry| entry.ticket)?;
+            let (queue_lock, ticket) = (last.queue_lock.clone(), last.ticket);
+            backlogs.insert(key.to_owned(), Backlog { queue_lock, ticket, tokens: [].into(), gave_up_at: None });
+        }
+        let backlog = backlogs.get_mut(key)?;
+        if follows {
+            backlog.tokens.extend(is_new.then(|| token.to_owned()));
+            return backlog.tokens.iter().rev().any(|it| it == token).then(|| following(backlog.ticket, !is_new));
+        }
+        if backlog.remove(token) {
+            self.join(contender, backlog.queue_lock.clone(), backlog.ticket);
+        }
+        drop(backlogs);
+        self.advance(key);
+        None
+    }
+
+    /// How many waiters of this lock have a connection or wait for one.
+    fn count(&self, key: &str) -> usize {
+        self.waiters.locked().values().filter(|entry| entry.key == key).count()
+    }
+
+    /// Moves waiters from the lock's backlog to its queue, as far as there is room.
+    fn advance(&self, key: &str) {
+        let mut backlogs = self.backlogs.locked();
+        let Some(backlog) = backlogs.get_mut(key) else { return };
+        while !backlog.is_overloaded()
+            && self.count(key) < MAX_CONNECTIONS
+            && let Some(token) = backlog.tokens.pop_front()
+        {
+            self.join(Contender { key, token: &token }, backlog.queue_lock.clone(), backlog.ticket);
+        }
+        if backlog.tokens.is_empty() {
+            backlogs.remove(key);
+        }
+    }
+
+    /// Records the queue lock that the row names now.
+    pub(super) fn update_backlog(&self, key: &str, queue_lock: &str) {
+        if let Some(backlog) = self.backlogs.locked().get_mut(key) {
+            queue_lock.clone_into(&mut backlog.queue_lock);
+        }
+    }
+
     /// Starts waiting for `queue_lock`. If the token was waiting for another queue lock, it leaves that queue.
-    pub(super) fn join(&self, contender: Contender, queue_lock: String) {
+    pub(super) fn join(&self, contender: Contender, queue_lock: String, ticket: u64) {
         let (progress, (sender, stage)) = (Arc::<Progress>::default(), watch::channel(Stage::Wait));
         let slot = self.connections.slots.clone().try_acquire_owned().ok();
         progress.has_slot.store(slot.is_some(), Ordering::Release);
-        let entry = Entry { queue_lock: queue_lock.clone(), progress: progress.clone(), stage: sender };
+        let entry = Entry {
+            key: contender.key.to_owned(),
+            ticket,
+            queue_lock: queue_lock.clone(),
+            progress: progress.clone(),
+            stage: sender,
+        };
         if let Some(previous) = self.waiters.locked().insert(contender.token.to_owned(), entry) {
             previous.stage.send_replace(Stage::Leave);
         }
@@ -144,14 +205,26 @@ impl Queue {
         self.connections.database.endpoint.process.spawn(waiter.run(slot));
     }
 
-    pub(super) async fn leave(&self, token: &str) {
-        let entry = self.waiters.locked().remove(token);
+    /// Returns whether the contender was in the backlog, and so cannot hold the lock.
+    pub(super) async fn leave(&self, Contender { key, token }: Contender<'_>) -> bool {
+        let (entry, was_deferred) = {
+            let mut backlogs = self.backlogs.locked();
+            let (entry, mut backlog) = (self.waiters.locked().remove(token), backlogs.get_mut(key));
+            let was_deferred = backlog.as_mut().is_some_and(|backlog| backlog.remove(token));
+            if let Some(backlog) = backlog.filter(|_| was_deferred || entry.is_some()) {
+                backlog.gave_up_at = Some(Instant::now());
+            }
+            (entry, was_deferred)
+        };
+        self.advance(key);
         self.finish(entry).await;
+        was_deferred
     }
 
     /// Leaves the queue after a grant. The first waiter does so in the background.
     pub(super) async fn leave_as_holder(&self, token: &str) {
         let entry = self.waiters.locked().remove(token);
+        entry.as_ref().inspect(|entry| self.advance(&entry.key));
         match entry {
             Some(entry) if entry.progress.is_first.load(Ordering::Acquire) => {
                 entry.stage.send_replace(Stage::Hold);
@@ -176,6 +249,7 @@ impl Queue {
     }
 
     pub(super) fn close(&self) {
+        self.backlogs.locked().clear();
         self.waiters.locked().clear();
         self.holders.locked().clear();
         self.connections.spares.locked().clear();

@@ -133,7 +133,7 @@ impl Locks for Redis {
         let &Acquire { keys, token, ttl, proposal_us, label, if_busy, new_lease_ttl, background, .. } = request;
         let enqueue = match if_busy {
             IfBusy::Return => (0, 0),
-            IfBusy::Queue(ticket) => (1, ticket),
+            IfBusy::Queue(ticket) | IfBusy::Join(ticket) => (1, ticket),
             IfBusy::Poll => (2, 0),
             IfBusy::Leave => (3, 0),
         };

@@ -72,6 +72,7 @@ impl QueuedAcquire<'_> {
                 _ if is_leaving => (Request::Leave, IfBusy::Leave),
                 // Joining the queue before the subscription is confirmed could lose the wake-up.
                 None => (Request::Acquire, IfBusy::Return),
+                Some(_) if !entry.needs_release => (Request::Acquire, IfBusy::Join(self.ticket)),
                 Some(_) => (Request::Acquire, IfBusy::Queue(self.ticket)),
             };
             entry.in_doubt |= entry.needs_release && entry.sent_on != connection;
