@@ -1,8 +1,11 @@
 """Steady traffic with 40 ms of latency. tests/sim/cases/traffic.rs has the exact figures, so these bounds allow for a loaded machine."""
 
 import asyncio
+import statistics
+import time
 
 import pytest
+import quorlock
 from bed import ROOT
 from shared_fixtures import on_backends
 from steady_traffic import PERMITS, PRIMITIVES, WAIT, offer
@@ -41,3 +44,36 @@ def test_an_overloaded_lock_stays_in_use_on_an_older_schema(server, far_url, dro
     server.sql("SET check_function_bodies = off;" + (ROOT / f"tests/formats/{version}/postgresql.sql").read_text())
     server.sql("GRANT USAGE ON SCHEMA quorlock TO app; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO app")
     assert_stays_in_use(far_url, "lock")
+
+
+async def time_to_enter(guard):
+    asked = time.monotonic()
+    async with guard:
+        waited = time.monotonic() - asked
+        await asyncio.sleep(0.1)
+    return waited
+
+
+async def median_wait(guards, rate):
+    calls = []
+    for guard in guards:
+        calls.append(asyncio.create_task(time_to_enter(guard)))
+        await asyncio.sleep(1 / rate)
+    return statistics.median(await asyncio.gather(*calls))
+
+
+@on_backends("postgresql", "etcd", "zookeeper")
+def test_readers_enter_together_after_a_write_and_catch_up(far_url):
+    async def main():
+        async with quorlock.AsyncClient(far_url, wait=60) as client:
+            prices = client.rw_lock("prices")
+            usual = await median_wait([prices.read() for _ in range(20)], 20)
+            async with prices.write():
+                backlog = [asyncio.create_task(time_to_enter(prices.read())) for _ in range(80)]
+                await asyncio.sleep(1)
+            later = await median_wait([prices.read() for _ in range(120)], 20)
+            waits = await asyncio.gather(*backlog)
+            assert max(waits) - min(waits) < 30 * usual
+            assert later < 3 * usual
+
+    asyncio.run(main())

@@ -43,6 +43,15 @@ impl Mode {
         }
     }
 
+    /// How many leases of this mode can hold the lock together.
+    pub(crate) fn max_holders(self) -> usize {
+        match self {
+            Mode::Exclusive | Mode::Write => 1,
+            Mode::Permits { count, total } => (total / count.max(1)) as usize,
+            Mode::Read => usize::MAX,
+        }
+    }
+
     /// Appends this mode to a new token.
     pub(crate) fn append_to(self, token: &mut String) {
         match self {

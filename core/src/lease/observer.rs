@@ -33,7 +33,7 @@ impl Observer for ClientObserver {
 
     fn follows(&self, server: usize, token: &str) -> bool {
         let place = self.client().and_then(|client| Some(client.wakeups.waiters.locked().get(token)?.place.clone()));
-        place.is_some_and(|place| place.follows(server))
+        place.zip(Mode::from_token(token)).is_some_and(|(place, mode)| place.follows(server, mode))
     }
 
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification) {

@@ -82,10 +82,12 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
             Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
         let leaves = matches!(request.if_busy, IfBusy::Leave);
         let joins = matches!(request.if_busy, IfBusy::Join(_));
+        // A woken reader or permit may enter together with the waiters ahead of it.
+        let may_follow = ticket.is_some() && !(request.is_claim && request.keys.mode.max_holders() > 1);
         let observer = self.0.database.setup.observer.clone();
         self.run(operation, move |session, op| async move {
             // In a burst, the line has changed by the time that the operation runs.
-            let follows = ticket.is_some() && observer.follows(0, &op.token);
+            let follows = may_follow && observer.follows(0, &op.token);
             let is_new = joins && !op.resent;
             let attempt =
                 Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, is_new, leaves };

@@ -66,6 +66,17 @@ pub(crate) fn admits<'a>(token: &str, others: impl Iterator<Item = &'a str>) -> 
     taken + demand(token).weight <= demand(token).capacity
 }
 
+/// How many of its client's waiters a new holder wakes at most. Each of those wakes further ones.
+pub(crate) const WOKEN_TOGETHER: usize = 16;
+
+/// Returns the first of the `later` waiters, as far as they fit beside contenders with a total weight of `taken`.
+pub(crate) fn also_admitted<'a>(mut taken: u64, later: impl Iterator<Item = &'a str>) -> impl Iterator<Item = &'a str> {
+    later.take_while(move |token| {
+        taken += demand(token).weight;
+        taken <= demand(token).capacity
+    })
+}
+
 /// The reply to a contender that was not admitted. `rank` is the number of waiters ahead, if it is in the queue. `ticket` orders the
 /// queue. The contender should try again after `retry_in`, even without a notification.
 pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> Busy {

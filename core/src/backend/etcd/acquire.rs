@@ -3,14 +3,17 @@
 //! If the lock is probably free, one transaction checks that and writes the holder's key. Otherwise the contender reads the lock's state
 //! and applies the admission rule. It then writes its key on condition that no conflicting holder has appeared since the read.
 //!
-//! A client's first waiter watches the waiter ahead of it, or else the holders. Its other waiters only write their keys.
+//! A client's first waiter watches the waiter ahead of it, or else the holders. Its other waiters only write their keys, until
+//! they are first or a new holder of that client has found room for them.
 
 use super::entries::{LockEntries, begin_fence_unread};
 use super::grpc::{Entry, NOT_FOUND, Txn, TxnResponse, range, single_key};
 use super::leases::Lease;
 use super::session::{Etcd, NEAREST_WAITERS, holder_value, is_reader, lease_id};
 use super::waiter_leases::RENEWAL_INTERVAL;
-use crate::backend::database::{Attempt, Contender, DatabaseSession, DbResult, busy, demand, following};
+use crate::backend::database::{
+    Attempt, Contender, DatabaseSession, DbResult, WOKEN_TOGETHER, also_admitted, busy, demand, following,
+};
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy};
 use crate::error::backend::BackendError;
@@ -50,12 +53,19 @@ impl Etcd {
         if attempt.follows {
             return self.follow(contender).await;
         }
-        let mut was_queued = self.revision_of(contender).is_some();
+        let (position, own_demand) = (self.revision_of(contender), demand(contender.token));
+        let (mut was_queued, mut taken) = (position.is_some(), own_demand.weight);
         let mut outcome = self.admit_if_free(attempt).await?;
         loop {
             let mut state = match outcome {
                 Outcome::Admitted { fence } => {
                     self.stop_waiting(contender);
+                    if let Some(position) = position.filter(|_| taken < own_demand.capacity) {
+                        let later =
+                            self.waiter_leases.after(&self.waiter_prefix(contender.key), position, WOKEN_TOGETHER);
+                        also_admitted(taken, later.iter().map(String::as_str))
+                            .for_each(|next| self.database.wake(next, 0));
+                    }
                     return Ok(AcquireReply::Granted { fence });
                 }
                 Outcome::NotAdmitted(Some(state)) => state,
@@ -75,6 +85,7 @@ impl Etcd {
                 self.waiter_leases.remove_all(&self.waiter_prefix(contender.key));
                 Outcome::NotAdmitted(None)
             } else if state.admits(contender.token) {
+                taken = state.rivals(contender.token).chain([contender.token]).map(|it| demand(it).weight).sum();
                 self.admit(attempt, &state, queued).await?
             } else if ticket.is_some() && queued.is_none() {
                 Outcome::NotAdmitted(self.join_queue(contender).await?)

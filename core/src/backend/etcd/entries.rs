@@ -70,9 +70,14 @@ impl LockEntries {
         earlier.filter(|other| queues_behind(token, other.token()))
     }
 
+    /// The tokens that count against this one.
+    pub(super) fn rivals<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a str> {
+        self.holders.iter().chain(self.waiters_ahead(token)).map(Entry::token)
+    }
+
     /// Applies the admission rule.
     pub(super) fn admits(&self, token: &str) -> bool {
-        admits(token, self.holders.iter().chain(self.waiters_ahead(token)).map(Entry::token))
+        admits(token, self.rivals(token))
     }
 
     /// Returns the holders that were released with a delay and whose lease an election has restarted, with their intended remaining time.

@@ -10,7 +10,8 @@ use super::grpc::{Grpc, Txn, with_prefix};
 use crate::backend::database::{Database, DbResult};
 use crate::runtime::sync::Locked;
 use futures_util::{StreamExt, stream};
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -72,6 +73,15 @@ impl WaiterLeases {
 
     pub(super) fn revision(&self, prefix: &str, token: &str) -> Option<u64> {
         self.0.locked().get(prefix)?.revisions.get(token).copied()
+    }
+
+    /// Returns the tokens of the first `limit` waiters that joined after `revision`, in order.
+    pub(super) fn after(&self, prefix: &str, revision: u64, limit: usize) -> Vec<String> {
+        let leases = self.0.locked();
+        let all = leases.get(prefix).into_iter().flat_map(|lease| &lease.revisions);
+        let mut later: BinaryHeap<_> =
+            all.filter(|it| *it.1 > revision).map(|(token, at)| (Reverse(at), token)).collect();
+        std::iter::from_fn(|| later.pop()).take(limit).map(|(_, token)| token.clone()).collect()
     }
 
     /// Records a waiter's key. The lease is renewed while it has any.

@@ -5,7 +5,8 @@
 //! Two changes could escape that count: a holder that gets a new token, and a waiter that is overtaken. Both write the lock's own node,
 //! whose version each admission checks.
 //!
-//! A waiter behind another one of the same client only creates its queue node. It lists and watches once it is that client's first.
+//! A waiter behind another one of the same client only creates its queue node. It lists and watches once it is that client's first,
+//! or a new holder of that client has found room for it.
 
 use super::layout::{CURATOR_MARKER, KAZOO_MARKER, holder_node, queue_node};
 use super::listing::{Entry, Listing, parse_queued};
@@ -16,7 +17,7 @@ use super::registry::{ABANDONED_AFTER, Own};
 use super::session::{Session, nodes_deleted};
 use super::stamp::{BASE_LIFETIME, Stamp};
 use super::waiters::Usage;
-use crate::backend::database::{Attempt, Contender, DbResult, busy, following};
+use crate::backend::database::{Attempt, Contender, DbResult, WOKEN_TOGETHER, busy, following};
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy};
 use crate::error::backend::BackendError;
@@ -91,6 +92,8 @@ impl Session {
             };
             if let Some(fence) = fence {
                 own.delete_after(ttl);
+                let ours = listing.admitted_behind(token).filter(|next| next.starts_with(self.database.client()));
+                ours.take(WOKEN_TOGETHER).for_each(|next| self.database.wake(next, 0));
                 let is_alone = listing.entries.iter().all(|entry| entry.token == token);
                 let mut waiters = self.waiters.locked();
                 waiters.remove(token);

@@ -2,7 +2,7 @@
 
 use super::layout::{CURATOR_MARKER, HOLDER, KAZOO_MARKER, QUEUED};
 use super::record::Stored;
-use crate::backend::database::{admits, queues_behind};
+use crate::backend::database::{admits, also_admitted, demand, queues_behind};
 use std::collections::HashMap;
 
 /// What precedes the sequence number in the nodes of Kazoo's and Curator's locks and read-write locks.
@@ -113,6 +113,13 @@ impl Listing {
     /// The earlier waiters of a semaphore that are configured with fewer permits.
     pub(super) fn overtaken<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a Entry> {
         self.earlier_waiters(token).filter(|entry| !queues_behind(token, &entry.token))
+    }
+
+    /// The waiters behind a newly admitted token that can be admitted too.
+    pub(super) fn admitted_behind<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a str> {
+        let taken = self.holders().chain(self.earlier_waiters(token)).map(|entry| demand(&entry.token).weight).sum();
+        let rest = self.entries.iter().skip_while(move |entry| entry.token != token).filter(|it| it.holder.is_none());
+        also_admitted(taken, rest.map(|entry| entry.token.as_str())).skip(1)
     }
 
     /// Applies the admission rule to a token that does not hold the lock.

@@ -23,6 +23,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
+/// In a longer line, every caller [follows](Place::follows), so that a crowd joins without reading the queue.
+const SHORT_LINE: usize = 16;
+
 /// The lines of one client, by key. A semaphore has one for each limit, because a caller may overtake those with a smaller limit.
 #[derive(Default)]
 pub(crate) struct Lines(Mutex<BTreeMap<String, SmallVec<[Counted; 1]>>>);
@@ -95,9 +98,11 @@ impl Lines {
 }
 
 impl Place {
-    /// Whether an earlier caller has an entry in the queue of `server`, and checks the lock for this one.
-    pub(in crate::lease) fn follows(&self, server: usize) -> bool {
-        self.line.state.locked().follows(self.arrival, server)
+    /// Whether an earlier caller has an entry in the queue of `server`, and checks the lock for this one. A caller that could share the lock
+    /// with all of a short line checks for itself, or steady traffic would never let that line end.
+    pub(in crate::lease) fn follows(&self, server: usize, mode: Mode) -> bool {
+        let state = self.line.state.locked();
+        state.follows(self.arrival, server) && state.entries(server) >= mode.max_holders().min(SHORT_LINE)
     }
 }
 

@@ -103,6 +103,10 @@ impl LineState {
         self.servers.get(server).and_then(ServerView::first).is_some_and(|first| first.arrival != arrival)
     }
 
+    pub(super) fn entries(&self, server: usize) -> usize {
+        self.servers.get(server).map_or(0, |view| view.entries.len())
+    }
+
     pub(super) fn standing(&self, arrival: Arrival, server: usize) -> Standing {
         let view = &self.servers[server];
         let check = self.callers[&arrival].positions[server].and_then(|position| view.entries.get(&position));
