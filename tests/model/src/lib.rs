@@ -6,6 +6,7 @@ pub mod fences;
 pub mod invariants;
 pub mod jobs;
 pub mod lines;
+pub mod permits;
 pub mod restarts;
 pub mod rules;
 pub mod scripts;
