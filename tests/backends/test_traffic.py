@@ -77,3 +77,25 @@ def test_readers_enter_together_after_a_write_and_catch_up(far_url):
             assert later < 3 * usual
 
     asyncio.run(main())
+
+
+@on_backends("postgresql", "etcd", "zookeeper")
+def test_concurrent_callers_get_free_permits_without_waiting(far_url):
+    async def main():
+        async with quorlock.AsyncClient(far_url, wait=60) as one, quorlock.AsyncClient(far_url, wait=60) as other:
+            clients = [one, other] * 60
+            usual = await median_wait([client.lock(f"call/{n}") for n, client in enumerate(clients[:40])], 40)
+            assert await median_wait([client.semaphore("service", 50) for client in clients], 40) < 8 * usual
+
+    asyncio.run(main())
+
+
+@on_backends("postgresql", "etcd", "zookeeper")
+def test_a_burst_takes_exactly_the_free_permits(far_url):
+    async def main():
+        async with quorlock.AsyncClient(far_url) as one, quorlock.AsyncClient(far_url) as other:
+            for _ in range(5):
+                leases = await asyncio.gather(*(client.semaphore("service", 7).try_acquire() for client in [one, other] * 12))
+                assert [await lease.release() for lease in leases if lease] == [True] * 7
+
+    asyncio.run(main())

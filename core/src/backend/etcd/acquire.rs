@@ -3,6 +3,9 @@
 //! If the lock is probably free, one transaction checks that and writes the holder's key. Otherwise the contender reads the lock's state
 //! and applies the admission rule. It then writes its key on condition that no conflicting holder has appeared since the read.
 //!
+//! That condition admits one caller of a semaphore per round trip. So under contention, a caller writes its key *tentatively*: without the
+//! condition, but with a list of the holders in the same transaction. It withdraws the key unless all fit (`tests/model/src/permits.rs`).
+//!
 //! A client's first waiter watches the waiter ahead of it, or else the holders. Its other waiters only write their keys, until
 //! they are first or a new holder of that client has found room for them.
 
@@ -12,12 +15,13 @@ use super::leases::Lease;
 use super::session::{Etcd, NEAREST_WAITERS, holder_value, is_reader, lease_id};
 use super::waiter_leases::RENEWAL_INTERVAL;
 use crate::backend::database::{
-    Attempt, Contender, DatabaseSession, DbResult, WOKEN_TOGETHER, also_admitted, busy, demand, following,
+    Attempt, Contender, DatabaseSession, DbResult, WOKEN_TOGETHER, admits, also_admitted, busy, demand, following,
 };
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -43,6 +47,10 @@ fn is_rw_lock(token: &str) -> bool {
     matches!(Mode::from_token(token), Some(Mode::Read | Mode::Write))
 }
 
+fn takes_permits(token: &str) -> bool {
+    matches!(Mode::from_token(token), Some(Mode::Permits { .. }))
+}
+
 fn lacks_lease(error: &BackendError) -> bool {
     error.code == NOT_FOUND || error.cause.contains("lease not found")
 }
@@ -55,6 +63,7 @@ impl Etcd {
         }
         let (position, own_demand) = (self.revision_of(contender), demand(contender.token));
         let (mut was_queued, mut taken) = (position.is_some(), own_demand.weight);
+        let mut had_conflict = false;
         let mut outcome = self.admit_if_free(attempt).await?;
         loop {
             let mut state = match outcome {
@@ -78,7 +87,13 @@ impl Etcd {
             }
             let queued = state.waiters.iter().find(|waiter| waiter.token() == contender.token);
             outcome = if let Some(own) = state.holders.iter().find(|entry| entry.token() == contender.token) {
-                let held = self.extend(contender, ttl, 0).await?;
+                let held = if takes_permits(contender.token) {
+                    // The key may be tentative. A new revision makes a delayed withdrawal fail.
+                    self.keep_if_fits(own, state.holders.iter().collect(), queued).await?
+                        && self.move_to(own, self.grant_lease(ttl).await?, 0).await?
+                } else {
+                    self.extend(contender, ttl, 0).await?
+                };
                 if held { Outcome::Admitted { fence: own.fence() } } else { Outcome::NotAdmitted(None) }
             } else if queued.is_none() && std::mem::take(&mut was_queued) {
                 // The read has left out the waiters that were behind the missing key.
@@ -86,7 +101,11 @@ impl Etcd {
                 Outcome::NotAdmitted(None)
             } else if state.admits(contender.token) {
                 taken = state.rivals(contender.token).chain([contender.token]).map(|it| demand(it).weight).sum();
-                self.admit(attempt, &state, queued).await?
+                // A tentative write costs a waiter one more request, because it must keep its place until it has counted.
+                let expects_conflict = had_conflict || (queued.is_none() && !state.holders.is_empty());
+                let is_tentative = expects_conflict && takes_permits(contender.token) && taken < own_demand.capacity;
+                had_conflict = true;
+                self.admit(attempt, &state, queued, is_tentative).await?
             } else if ticket.is_some() && queued.is_none() {
                 Outcome::NotAdmitted(self.join_queue(contender).await?)
             } else {
@@ -130,14 +149,25 @@ impl Etcd {
             None => txn.if_empty(&self.waiters(key)),
         };
         let value = holder_value(format!("+{epoch}"), attempt.label);
-        self.write_holder(attempt, txn, value, lease, queued.as_ref()).await
+        self.write_holder(attempt, txn, value, lease, queued.as_ref(), None).await
     }
 
-    /// Acquires the lock unless a conflicting write has happened since `state` was read.
-    async fn admit(&self, attempt: &Attempt<'_>, state: &LockEntries, queued: Option<&Entry>) -> DbResult<Outcome> {
+    /// Acquires the lock unless a conflicting write has happened since `state` was read, or else tentatively.
+    async fn admit(
+        &self,
+        attempt: &Attempt<'_>,
+        state: &LockEntries,
+        queued: Option<&Entry>,
+        is_tentative: bool,
+    ) -> DbResult<Outcome> {
         let &Attempt { contender: new, ttl, label, .. } = attempt;
         let (epoch, txn) = state.begin_fence(false);
-        let mut txn = txn.if_unchanged_since(&self.conflicting_holders(new), state.revision);
+        let mut txn = match is_tentative {
+            true => txn
+                .if_unchanged(&Entry { key: self.holder_key(new), ..Entry::default() })
+                .list(&self.conflicting_holders(new)),
+            false => txn.if_unchanged_since(&self.conflicting_holders(new), state.revision),
+        };
         let mut value = holder_value(format!("+{epoch}"), label);
         if is_rw_lock(new.token) {
             let last = state.last_writer.clone().unwrap_or(Entry { key: self.path(new.key, "f"), ..Entry::default() });
@@ -151,7 +181,7 @@ impl Etcd {
             }
         }
         let lease = self.lease_for(&self.holder_key(new), ttl).await?;
-        let outcome = self.write_holder(attempt, txn, value, lease, queued).await?;
+        let outcome = self.write_holder(attempt, txn, value, lease, queued, is_tentative.then_some(state)).await?;
         if matches!(outcome, Outcome::Admitted { .. }) {
             self.epoch.store(epoch, Ordering::Relaxed);
         }
@@ -159,6 +189,7 @@ impl Etcd {
     }
 
     /// Completes `txn` with the write of the holder's key, and makes sure that its lease lasts for the TTL from the start of the call.
+    /// For a `tentative` write, pass the state that has the waiters ahead.
     async fn write_holder(
         &self,
         &Attempt { contender, ttl, .. }: &Attempt<'_>,
@@ -166,9 +197,10 @@ impl Etcd {
         value: Vec<u8>,
         (lease, is_reused): (Lease, bool),
         queued: Option<&Entry>,
+        tentative: Option<&LockEntries>,
     ) -> DbResult<Outcome> {
         let (key, waiter_key) = (self.holder_key(contender), self.waiter_key(contender));
-        let txn = if queued.is_some() { txn.delete(&waiter_key) } else { txn };
+        let txn = if queued.is_some() && tentative.is_none() { txn.delete(&waiter_key) } else { txn };
         let ranges = self.state_ranges(contender.key, self.revision_of(contender).or(Some(0)));
         let txn = ranges.into_iter().fold(txn.put(&key, &value, lease.id), Txn::else_read);
         let (keep_alive, sent) = (is_reused.then(|| self.start_keep_alive(lease.id)), Instant::now());
@@ -180,7 +212,6 @@ impl Etcd {
             }
             return Ok(Outcome::NotAdmitted(self.state_from(contender.key, response).await?));
         }
-        self.stop_waiting(contender);
         let own = Entry { key, mod_revision: response.revision, value, lease: lease.id };
         let lasts = match keep_alive {
             Some(keep_alive) if lease.term == response.term => {
@@ -189,8 +220,29 @@ impl Etcd {
             Some(_) => false,
             None => true,
         };
+        let others =
+            tentative.map(|state| response.entries.iter().chain(state.waiters_ahead(contender.token)).collect());
+        if let Some(others) = others
+            && !self.keep_if_fits(&own, others, queued).await?
+        {
+            return Ok(Outcome::NotAdmitted(None));
+        }
+        self.stop_waiting(contender);
         let held = lasts || self.move_to(&own, self.grant_lease(ttl).await?, 0).await?;
         Ok(if held { Outcome::Admitted { fence: own.fence() } } else { Outcome::NotAdmitted(None) })
+    }
+
+    /// Keeps a tentative key and leaves the queue if its permits fit beside those of `others`. Otherwise withdraws it, and returns false.
+    async fn keep_if_fits(&self, own: &Entry, others: Vec<&Entry>, queued: Option<&Entry>) -> DbResult<bool> {
+        let others: HashSet<_> = others.into_iter().map(Entry::token).filter(|token| *token != own.token()).collect();
+        let fits = admits(own.token(), others.into_iter());
+        if let Some(surplus) = if fits { queued } else { Some(own) } {
+            let is_deleted = self.grpc.run(Txn::default().if_unchanged(surplus).delete(&surplus.key)).await?.succeeded;
+            if !fits && is_deleted && self.leases.locked().in_doubt(&own.key).is_none() {
+                self.recycle(&own.key, Some(own.lease));
+            }
+        }
+        Ok(fits)
     }
 
     /// Renews a lease in a task of its own, so that the stream ends properly even if nobody waits for the reply.
