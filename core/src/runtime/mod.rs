@@ -28,6 +28,7 @@ pub(crate) mod sys;
 mod threads;
 pub(crate) mod timeout;
 pub(crate) mod wait_group;
+pub(crate) mod weak_map;
 
 pub(crate) use call::descriptors_closed_error;
 pub use call::{catch_panic, panic_error, unless_dying};

@@ -5,7 +5,6 @@
 
 use super::connector::{Connected, Connector};
 use super::session::whole_ms;
-use super::weak_map::WeakMap;
 use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResult};
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
@@ -17,6 +16,7 @@ use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::{WaitGroup, WaitGuard};
+use crate::runtime::weak_map::WeakMap;
 use futures_util::{FutureExt, TryFutureExt};
 use std::any::Any;
 use std::ops::ControlFlow;

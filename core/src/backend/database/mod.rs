@@ -16,7 +16,6 @@ mod nodes;
 mod overdue;
 mod session;
 mod streams;
-pub(super) mod weak_map;
 
 pub(super) use adapter::Adapter;
 pub(super) use call_timeout::CALL_TIMEOUT;

@@ -8,9 +8,9 @@ use super::messages::{
 };
 use super::transport::{Transport, not_etcd};
 use super::watches::{Watch, Watches};
-use crate::backend::database::weak_map::WeakMap;
 use crate::backend::database::{Database, DbResult, Driver, Node};
 use crate::runtime::wait_group::WaitGroup;
+use crate::runtime::weak_map::WeakMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
