@@ -95,6 +95,7 @@ impl ClientConfig {
             interrupts: Arc::new(Interrupts::new()?),
             stage: (Stage::Open as usize).into(),
             rate_limit_state: Slot::default(),
+            job_state: Slot::default(),
             atomic_state: Slot::default(),
         };
         let config = self.clone();

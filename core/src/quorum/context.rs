@@ -28,6 +28,7 @@ pub(crate) struct ClientContext {
     pub stage: AtomicUsize,
     pub rate_limit_state: Slot,
     pub atomic_state: Slot,
+    pub job_state: Slot,
 }
 
 /// How far the client's shutdown has progressed.

@@ -16,6 +16,7 @@ mod failover;
 mod handoff_faults;
 mod harness;
 mod idle;
+mod job_waiters;
 mod jobs;
 mod key_lifetimes;
 mod lease_ends;

@@ -2,6 +2,7 @@
 
 use super::encoding::{self, Given, JobResult};
 use super::results::ReadFrom;
+use super::waiters::Waiters;
 use super::{attempts, delay};
 use crate::backend::keys;
 use crate::backend::request::{JobKeys, StoreResult};
@@ -18,6 +19,10 @@ use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, events};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
+
+/// A waiter reads the result once more, this long and two round trips before its wait expires.
+const LAST_READ_MARGIN: Duration = Duration::from_millis(20);
 
 /// Options for a run-once job. `None` selects the default.
 #[derive(Debug, Clone, Default)]
@@ -138,17 +143,24 @@ impl RunOnce {
     async fn start(&self, client: &Arc<ClientState>, since: InterruptMark) -> Result<Begun<Given>> {
         let (_, settings) = self.lock.resolve()?;
         let retry = client.retry_for(settings.caller, settings.wait, settings.ttl);
+        let waiters = Waiters::of(client, &self.keys);
+        let (woken, asked) = (waiters.subscribe(), Instant::now());
         if let Some(result) = retry.run(|| self.read_result(client, ReadFrom::Majority)).await? {
+            waiters.wake();
             return Ok(Begun::Done(result));
         }
         let lock = self.lock.clone().wait(retry.remaining_wait());
+        let last_read =
+            retry.time_left().checked_sub(2 * asked.elapsed() + LAST_READ_MARGIN).map(|it| Instant::now() + it);
+        let stored = waiters.result(client, &self.keys, woken, self.poll_interval(), last_read);
         let lease = tokio::select! {
             biased;
             lease = lock.acquire_since(since) => lease.map_err(|error| self.explain_busy(error))?,
-            result = self.poll_result(client) => return Ok(Begun::Done(result)),
+            result = stored, if !self.keep.is_zero() => return Ok(Begun::Done(result)),
         };
         // The previous holder may have completed the job.
         if let Some(result) = retry.run(|| self.read_result(client, ReadFrom::All)).await? {
+            waiters.wake();
             lease.release_quietly().await;
             return Ok(Begun::Done(result));
         }
@@ -222,6 +234,7 @@ impl RunOnce {
             let stored =
                 completion::store(held, remaining, "the result", |backend| backend.store_result(&request)).await;
             self.keys.replicate(&held.client, stored?);
+            Waiters::of(&held.client, &self.keys).wake();
         }
         held.handle(Event::Recorded { keep: self.keep });
         Ok(())
@@ -271,18 +284,11 @@ impl RunOnce {
         self.run_on_executor(|job, client| async move { job.read_result(&client, ReadFrom::All).await }).await
     }
 
-    /// Polls for the result, if the lock stays taken for longer than the result is stored. Otherwise this never returns, because waiters
-    /// find the result when they get the lock.
-    async fn poll_result(&self, client: &Arc<ClientState>) -> Given {
-        if self.keep.is_zero() || self.at_least_for <= self.keep {
-            return std::future::pending().await;
-        }
-        loop {
-            tokio::time::sleep((self.keep / 3).clamp(Duration::from_millis(10), Duration::from_secs(1))).await;
-            if let Ok(Some(result)) = self.read_result(client, ReadFrom::Majority).await {
-                return result;
-            }
-        }
+    /// How often a client's waiters look for the result. It could expire before any of them gets the lock: behind many other clients, and
+    /// always if the lock stays taken for longer than the result is stored.
+    fn poll_interval(&self) -> Duration {
+        let (min_ms, max_ms) = if self.at_least_for > self.keep { (10, 1_000) } else { (1_000, 5_000) };
+        (self.keep / 3).clamp(Duration::from_millis(min_ms), Duration::from_millis(max_ms))
     }
 
     async fn read_result(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Option<Given>> {

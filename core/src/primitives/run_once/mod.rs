@@ -10,6 +10,7 @@ mod delay;
 mod encoding;
 mod job;
 mod results;
+mod waiters;
 
 pub use encoding::{Given, JobResult, MAX_RESULT_BYTES};
 pub use job::{Begun, RunOnce, RunOnceOptions};
