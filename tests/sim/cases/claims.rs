@@ -1,6 +1,7 @@
 //! After a handoff, the waiter must claim the lock within the claim window. Its lease starts only then.
 
 use crate::support::*;
+use quorlock::{ErrorKind::Unavailable, Wait};
 use quorlock_sim::case::*;
 
 #[test]
@@ -83,5 +84,37 @@ fn a_handoff_that_two_cluster_nodes_announce_is_claimed_once() {
         drop(held.0);
         let _lease = takes(4..=8, next).await.unwrap();
         assert!(server(2).watch("claim", ms(100)).await.is_empty(), "two claims");
+    });
+}
+
+#[test]
+fn a_waiter_whose_ttl_is_too_short_for_the_round_trip_gets_that_error() {
+    for (wait, ends) in [(Wait::Forever, 1_400..=1_800), (Wait::For(secs(5)), 5_000..=5_000)] {
+        case(Single, async || {
+            let (waiter, (_holder, held)) = (client().await, holder_by_claim().await);
+            set_distance(&waiter, ms(60));
+            let (start, call) = (Stopwatch::start(), waiter.spawn(waiter.lock("a").ttl(ms(200)).wait(wait).acquire()));
+            advance(secs(1)).await;
+            drop(held);
+            let error = assert_fails(Unavailable, start.ends_at(ends.clone(), call).await);
+            assert!(error.to_string().contains("raise ttl"), "{error}");
+            takes(0..=61, until(|| lock_keys().is_empty())).await;
+        });
+    }
+}
+
+#[test]
+fn one_late_claim_keeps_the_waiters_place() {
+    case(Single, async || {
+        let (paused, other, (_holder, held)) = (client().await, client().await, holder_by_claim().await);
+        let first = paused.spawn(paused.lock("a").ttl(ms(200)).acquire());
+        advance(ms(20)).await;
+        let (second, _third) = (queue_up(&other).await, queue_up(&other).await);
+        drop(held);
+        advance(ms(3)).await;
+        paused.pause(ms(500));
+        // The rollback hands the lock to the second waiter.
+        let lease = takes(500..=510, second).await.unwrap();
+        release(&hand_off(&lease, first).await).await;
     });
 }

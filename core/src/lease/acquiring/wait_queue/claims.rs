@@ -31,6 +31,8 @@ pub(super) enum Step {
     Acquired(Claim),
     /// The token must not be used further.
     ReplaceToken,
+    /// The same, because the lease would be over or could not be renewed in time.
+    ConfirmedTooLate,
     CannotSubscribe,
     Refused,
 }
@@ -57,7 +59,7 @@ impl QueuedAcquire<'_> {
             // This clock reading is the commit point: if it is in time, the lock is ours from here on.
             let too_late =
                 self.client.clock.now() >= deadline.min(started + self.settings.confirm_within(&self.client.settings));
-            return if too_late { Step::ReplaceToken } else { Step::Acquired(claim) };
+            return if too_late { Step::ConfirmedTooLate } else { Step::Acquired(claim) };
         }
         self.send_claims();
         if self.claim.is_none() {

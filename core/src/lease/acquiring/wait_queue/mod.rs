@@ -21,11 +21,14 @@ use super::line::Member;
 use super::state::{AcquireState, AttemptFailure};
 use crate::backend::subscriptions::Subscription;
 use crate::lease::handle::Lease;
-use crate::quorum::retry::{INITIAL_BACKOFF, expired};
+use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, expired, timeout_at};
 use claims::Step;
 use futures_util::future::select_all;
 use queued_acquire::QueuedAcquire;
 use tokio::time::Instant;
+
+/// This many late claims show that the TTL is too short for the round trip. Fewer may be due to pauses.
+const LATE_CLAIMS: u32 = 3;
 
 /// How a wait ended.
 pub(super) enum Outcome {
@@ -42,17 +45,33 @@ pub(super) async fn wait(
     subscriptions: Vec<Subscription>,
 ) -> Outcome {
     let mut waiter = QueuedAcquire::new(acquire, line, subscriptions, acquire.ticket);
+    let (mut late_claims, mut late_since) = (0, None);
     let reason = loop {
         acquire.saw_holder = acquire.saw_holder || waiter.rivals.has_holder();
         waiter.update_line();
         match waiter.step() {
             Step::Pending => {}
             Step::Acquired(claim) => return Outcome::Acquired(waiter.into_lease(acquire.name, claim)),
-            Step::ReplaceToken | Step::CannotSubscribe if waiter.overtime.is_some() => {
+            Step::ReplaceToken | Step::ConfirmedTooLate | Step::CannotSubscribe if waiter.overtime.is_some() => {
                 break AttemptFailure::WaitExpired;
             }
             Step::ReplaceToken => {
                 waiter = waiter.with_fresh_token(acquire);
+                continue;
+            }
+            Step::ConfirmedTooLate => {
+                (late_claims, late_since) = (late_claims + 1, late_since.or(Some(acquire.client.clock.now())));
+                if late_claims >= LATE_CLAIMS && acquire.outage_is_too_long(late_since) {
+                    break AttemptFailure::ConfirmedTooLate;
+                }
+                waiter = waiter.with_fresh_token(acquire);
+                if late_claims >= LATE_CLAIMS {
+                    // The new token has not joined the queue yet, so others can use the lock meanwhile.
+                    let backoff = tokio::time::sleep(acquire.client.rng.jitter(MAX_BACKOFF));
+                    if timeout_at(acquire.wait_deadline, backoff).await.is_none() {
+                        break AttemptFailure::ConfirmedTooLate;
+                    }
+                }
                 continue;
             }
             Step::CannotSubscribe => {
@@ -87,6 +106,9 @@ pub(super) async fn wait(
                 waiter.update_line();
                 waiter.time_out_late_requests();
                 let reason = waiter.timeout_reason(acquire.last_failure);
+                if late_claims >= LATE_CLAIMS && reason != AttemptFailure::NoQuorum {
+                    break AttemptFailure::ConfirmedTooLate;
+                }
                 let Some(end) = waiter.start_overtime(reason) else { break reason };
                 acquire.wait_deadline = Some(end);
             }
