@@ -59,3 +59,20 @@ threading.Event().wait()"""
     for waiter in waiters:
         lease.release()
         lease = waiter.result(20)
+
+
+@pytest.mark.slow
+@on_backends("postgresql", "zookeeper")
+def test_a_waiter_that_gives_up_in_an_outage_leaves_the_queue_afterwards(server, bed, proxy_url, connect, enqueue):
+    """The outage outlasts the waiter's TTL, but not its session or its row."""
+    client = connect(proxy_url, server_timeout=None)
+    with connect().lock("job"), client.lock("other"):
+        waiter = enqueue(client, ttl=0.5, wait=2)
+        bed.ask("proxy-set", 0, "refuse")
+        assert waiter.exception()
+        time.sleep(2)
+        bed.ask("proxy-set", 0, "accept")
+        client.acquire("back").release()
+        recovered = time.monotonic()
+        eventually(lambda: server.waiting(KEY) == 0)
+        assert time.monotonic() - recovered < 10

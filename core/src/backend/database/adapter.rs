@@ -29,6 +29,8 @@ use std::time::Duration;
 
 /// How many locks one operation reads. They share its timeout.
 const LOCKS_PER_READ: usize = 64;
+/// How long PostgreSQL and ZooKeeper keep the entry of a waiter that has gone, whatever its TTL.
+const QUEUE_ENTRY_LIFETIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>);
 
@@ -136,7 +138,7 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
     }
 
     fn roll_back(&self, request: Release<'_>, retry_for: Duration) {
-        self.0.started().spawn(Job::release(request, false), retry_for);
+        self.0.started().spawn(Job::release(request, false), retry_for.max(QUEUE_ENTRY_LIFETIME));
     }
 
     fn remember_release(&self, request: Release<'_>, ttl: Duration) {
