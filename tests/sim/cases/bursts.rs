@@ -52,3 +52,17 @@ fn a_release_follows_an_earlier_write() {
         tokio::join!(release(&lease), is_written_first);
     });
 }
+
+#[test]
+fn a_burst_of_releases_delays_no_renewal() {
+    case(Single, async || {
+        let (client, short) = distant_holder().await;
+        short.extend(None).await.unwrap();
+        let batch = (0..2_000).map(|n| client.lock(format!("item/{n}")).acquire());
+        for lease in futures_util::future::try_join_all(batch).await.unwrap() {
+            drop(client.spawn(async move { release(&lease).await }));
+        }
+        advance(ms(1)).await;
+        takes(100..=200, short.extend(None)).await.unwrap();
+    });
+}

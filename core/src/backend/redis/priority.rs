@@ -2,7 +2,7 @@
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Priority {
-    /// Keeps a lock, or claims a handoff. It overtakes all ordinary calls.
+    /// Keeps a lock, or claims a handoff. It overtakes all other calls.
     Renewal,
     /// Another request of a holder, such as its release. It overtakes ordinary calls, but no `Write` and no `Acquire` with its token.
     Holder,

@@ -38,12 +38,16 @@ impl Admission {
 
     /// Waits for a permit. Each lane is served in FIFO order.
     pub(crate) async fn admit(&self, lane: Lane) -> Permit {
-        let permit = tokio::select! {
+        tokio::select! {
             biased;
-            permit = self.permits(Lane::Ordinary).acquire_owned(), if lane == Lane::Urgent => permit,
-            permit = self.permits(lane).acquire_owned() => permit,
-        };
-        permit.expect("the semaphores are never closed")
+            permit = self.admit_only(Lane::Ordinary), if lane == Lane::Urgent => permit,
+            permit = self.admit_only(lane) => permit,
+        }
+    }
+
+    /// Like [`Admission::admit`], but never takes the permit of another lane.
+    pub(crate) async fn admit_only(&self, lane: Lane) -> Permit {
+        self.permits(lane).acquire_owned().await.expect("the semaphores are never closed")
     }
 
     pub(crate) fn in_flight(&self) -> usize {

@@ -5,8 +5,7 @@ use crate::backend::supervisor::admission::{Admission, Lane, Permit};
 use crate::runtime::sync::Locked;
 use std::{collections::HashMap, sync::Mutex};
 
-/// All calls of holders share the lane of renewals, which keeps them in order.
-pub(super) const MAX_IN_FLIGHT: [usize; 4] = [512, 512, 0, 512];
+pub(super) const MAX_IN_FLIGHT: [usize; 4] = [512; 4];
 
 /// Counts the waiting calls that a holder must not overtake: acquires by their token, and writes under `None`. Nothing shows which holder
 /// a write belongs to.
@@ -22,8 +21,15 @@ impl WaitingCalls {
         if call.priority == Priority::Holder && self.has_predecessor(call) {
             drop(admission.admit(Lane::Ordinary).await);
         }
-        let is_holders = matches!(call.priority, Priority::Renewal | Priority::Holder);
-        let lane = if is_holders { Lane::Renewal } else { Lane::Ordinary };
+        // A release must not overtake a renewal or a restore with its token.
+        if call.priority == Priority::Holder && admission.try_admit(Lane::Renewal).is_none() {
+            drop(admission.admit(Lane::Renewal).await);
+        }
+        let lane = match call.priority {
+            Priority::Renewal => Lane::Renewal,
+            Priority::Holder => Lane::Urgent,
+            _ => Lane::Ordinary,
+        };
         if let Some(permit) = admission.try_admit(lane) {
             return permit;
         }
@@ -32,7 +38,7 @@ impl WaitingCalls {
             Priority::Write => Some(Waiting::new(self, None)),
             _ => None,
         };
-        admission.admit(lane).await
+        admission.admit_only(lane).await
     }
 
     fn has_predecessor(&self, call: &Call) -> bool {
@@ -66,7 +72,7 @@ mod tests {
 
     /// Whether the `later` call is sent while the `earlier` one, with the token `a`, waits behind a burst.
     fn overtakes(earlier: &'static Script, later: &'static Script, token: &str) -> bool {
-        let (admission, calls) = (Admission::new([0, 1, 0, 0]), WaitingCalls::default());
+        let (admission, calls) = (Admission::new([0, 1, 1, 0]), WaitingCalls::default());
         let earlier = Call::new(earlier, ["key"]).with("a");
         let mut waiting = Box::pin(calls.admit(&admission, &earlier));
         assert!(waiting.as_mut().now_or_never().is_none());
