@@ -216,6 +216,9 @@ pub(crate) trait Observer: Send + Sync {
     /// Whether a caller waits in a queue with this token. A waiter sends nothing while it sleeps.
     #[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), allow(dead_code))]
     fn is_waiting(&self, token: &str) -> bool;
+    /// Whether this waiter campaigns in an election.
+    #[cfg_attr(not(feature = "mysql"), allow(dead_code))]
+    fn is_standby(&self, token: &str) -> bool;
     /// Whether this waiter is behind another one of this client, which checks the lock for both.
     #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
     fn follows(&self, server: usize, token: &str) -> bool;

@@ -31,6 +31,10 @@ impl Observer for ClientObserver {
         self.client().is_some_and(|client| client.wakeups.waiters.locked().contains_key(token))
     }
 
+    fn is_standby(&self, token: &str) -> bool {
+        self.client().is_some_and(|client| client.wakeups.waiters.locked().get(token).is_some_and(|it| it.is_standby))
+    }
+
     fn follows(&self, server: usize, token: &str) -> bool {
         let place = self.client().and_then(|client| Some(client.wakeups.waiters.locked().get(token)?.place.clone()));
         place.zip(Mode::from_token(token)).is_some_and(|(place, mode)| place.follows(server, mode))

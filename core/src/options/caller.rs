@@ -31,6 +31,8 @@ pub(crate) struct Caller {
     pub ids: HolderIds,
     /// The client's leases with a smaller ID existed before the call. The others may be the call's own.
     pub first_new_lease: u64,
+    /// It campaigns in an election, so it may wait indefinitely.
+    pub is_standby: bool,
 }
 
 impl Caller {

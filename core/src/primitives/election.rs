@@ -47,7 +47,7 @@ impl Election {
         let lock_delay = options.lock_delay.unwrap_or_default();
         options::check_duration("lock_delay", lock_delay)?;
         let lock = Lock::new(handle.clone(), [name], options.lock).validated()?;
-        Ok(Election { lock: lock.with_release_delay(lock_delay) })
+        Ok(Election { lock: lock.with_release_delay(lock_delay).for_election() })
     }
 
     /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].

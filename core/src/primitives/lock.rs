@@ -37,12 +37,21 @@ pub struct Lock {
     pub(super) release_delay: Duration,
     /// See [`Lock::inside`].
     blocks: Vec<u64>,
+    is_election: bool,
 }
 
 impl Lock {
     pub(crate) fn new(handle: ClientHandle, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
         let names = names.into();
-        Lock { handle, names, options, mode: Mode::Exclusive, release_delay: Duration::ZERO, blocks: vec![] }
+        Lock {
+            handle,
+            names,
+            options,
+            mode: Mode::Exclusive,
+            release_delay: Duration::ZERO,
+            blocks: vec![],
+            is_election: false,
+        }
     }
 
     /// Creates a multi-lock, and validates its names and options.
@@ -61,6 +70,10 @@ impl Lock {
 
     pub(super) fn in_mode(self, mode: Mode) -> Lock {
         Lock { mode, ..self }
+    }
+
+    pub(super) fn for_election(self) -> Lock {
+        Lock { is_election: true, ..self }
     }
 
     pub(super) fn with_release_delay(self, release_delay: Duration) -> Lock {
@@ -183,7 +196,7 @@ impl Lock {
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
         let blocks = self.blocks.iter().copied().map(HolderId::of_block);
         let ids = blocks.chain(self.handle.request_id()).chain(self.handle.within.as_ref().map(|_| HolderId::Unknown));
-        let caller = Caller { ids: ids.collect(), ..Caller::default() };
+        let caller = Caller { ids: ids.collect(), is_standby: self.is_election, ..Caller::default() };
         Ok((locks, LockSettings { lock_delay: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
     }
 

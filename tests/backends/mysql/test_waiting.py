@@ -1,5 +1,7 @@
 """The queue of session locks, and the connections that waiters use."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 import quorlock
 from programs import eventually
@@ -44,3 +46,18 @@ def test_a_frozen_waiter_that_keeps_the_queue_lock_is_skipped(server, connect, e
         waiter = enqueue(connect())
     assert waiter.result().release()
     assert client.acquire("job", wait=0).release()
+
+
+@pytest.mark.slow
+def test_standbys_make_room_for_a_waiter_and_still_take_over(server, connect, enqueue):
+    leader, standby, names = connect(), connect(), [f"partition/{n}" for n in range(12)]
+    terms = [leader.election(name).campaign() for name in names]
+    with ThreadPoolExecutor(len(names)) as threads:
+        campaigns = [threads.submit(standby.election(name).campaign) for name in names]
+        eventually(lambda: sum(leader.inspect(name).waiters for name in names) == 8)
+        with leader.lock("job"):
+            waiters = [enqueue(standby), enqueue(leader)]
+        assert all(waiter.result().release() for waiter in waiters)
+        eventually(lambda: sum(leader.inspect(name).waiters for name in names) == 8)
+        assert all(term.release() for term in terms)
+        assert all(campaign.result().release() for campaign in campaigns)

@@ -295,6 +295,9 @@ impl DatabaseSession for MySql {
                 if lacks_connection {
                     retry_in = retry_in.min(POLL_INTERVAL);
                 }
+                if lacks_connection && !follows {
+                    self.queue.displace_standby(contender.token);
+                }
                 let upkeep = if lacks_connection && follows { Upkeep::Unwatched } else { Upkeep::Shared };
                 let busy = busy(Some((jumps_queue || follows).into()), ticket, retry_in);
                 return Ok(AcquireReply::Busy(Busy { was_queued, upkeep, ..busy }));

@@ -128,6 +128,20 @@ impl Queue {
         self.waiters.locked().get(token).is_some_and(|entry| entry.progress.has_slot.load(Ordering::Acquire))
     }
 
+    /// Makes an election's standby give up its connection for this waiter, unless that is a standby too. It would keep it indefinitely.
+    pub(super) fn displace_standby(&self, token: &str) {
+        let observer = &self.connections.database.setup.observer;
+        if !observer.is_standby(token) {
+            let mut waiters = self.waiters.locked();
+            let connected = waiters.iter().filter(|(_, entry)| entry.progress.has_slot.load(Ordering::Acquire));
+            let standby =
+                connected.filter(|(token, _)| observer.is_standby(token)).max_by_key(|(_, entry)| entry.ticket);
+            // Its task wakes it on the way out, and it joins again.
+            let standby = standby.map(|(token, _)| token.clone()).and_then(|token| waiters.remove(&token));
+            standby.inspect(|entry| _ = entry.stage.send_replace(Stage::Leave));
+        }
+    }
+
     /// Returns the client IDs of the waiters that are blocked on `queue_lock`, oldest first.
     pub(super) async fn blocked_clients(&self, queue_lock: &str) -> DbResult<Vec<String>> {
         let mut sessions = self.connections.pool.sessions(&format!("{WAITS_FOR}{queue_lock}'")).await?;
@@ -314,10 +328,22 @@ impl QueueTask {
         }
     }
 
+    /// Waits for a slot. A standby takes only one that no other waiter wants.
+    async fn free_slot(&self) -> Option<OwnedSemaphorePermit> {
+        let Connections { database, slots, .. } = &*self.connections;
+        while database.setup.observer.is_standby(&self.token) {
+            sleep(POLL_INTERVAL).await;
+            if let Ok(slot) = slots.clone().try_acquire_owned() {
+                return Some(slot);
+            }
+        }
+        slots.clone().acquire_owned().await.ok()
+    }
+
     async fn wait(&self, mut slot: Option<OwnedSemaphorePermit>) {
         let connections = &self.connections;
         if slot.is_none() {
-            let Some(Ok(free)) = self.unless_left(connections.slots.clone().acquire_owned()).await else { return };
+            let Some(Some(free)) = self.unless_left(self.free_slot()).await else { return };
             slot = Some(free);
             self.progress.has_slot.store(true, Ordering::Release);
         }

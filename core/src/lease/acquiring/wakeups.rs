@@ -25,6 +25,7 @@ pub(in crate::lease) enum Message {
 pub(in crate::lease) struct Recipient {
     pub keys: Keys,
     pub place: Place,
+    pub is_standby: bool,
     /// Takes a message with the server that it came from.
     pub sender: mpsc::UnboundedSender<(usize, Message)>,
 }
@@ -38,9 +39,15 @@ pub(in crate::lease) struct Wakeups {
 }
 
 impl Wakeups {
-    pub(in crate::lease) fn register(self: &Arc<Wakeups>, token: &str, keys: &Keys, place: Place) -> Mailbox {
+    pub(in crate::lease) fn register(
+        self: &Arc<Wakeups>,
+        token: &str,
+        keys: &Keys,
+        place: Place,
+        is_standby: bool,
+    ) -> Mailbox {
         let (sender, messages) = mpsc::unbounded_channel();
-        self.waiters.locked().insert(token.to_owned(), Recipient { keys: keys.clone(), place, sender });
+        self.waiters.locked().insert(token.to_owned(), Recipient { keys: keys.clone(), place, is_standby, sender });
         Mailbox { wakeups: self.clone(), token: token.to_owned(), messages }
     }
 }
