@@ -99,3 +99,21 @@ def test_a_burst_takes_exactly_the_free_permits(far_url):
                 assert [await lease.release() for lease in leases if lease] == [True] * 7
 
     asyncio.run(main())
+
+
+@on_backends("mysql", "etcd", "zookeeper")
+def test_no_waiter_stays_beyond_its_wait_behind_one_holder(far_url, connect):
+    async def time_out(client, after):
+        await asyncio.sleep(after)
+        asked = time.monotonic()
+        with pytest.raises(quorlock.LockBusyError):
+            await client.acquire("job", wait=1.5)
+        return time.monotonic() - asked - 1.5
+
+    async def main():
+        async with quorlock.AsyncClient(far_url) as client:
+            assert await client.try_acquire("job") is None
+            assert statistics.median(await asyncio.gather(*(time_out(client, 0.9 * n) for n in range(7)))) < 0.3
+
+    with connect().lock("job"):
+        asyncio.run(main())

@@ -22,7 +22,7 @@ pub(crate) struct Busy {
     pub rank: Option<u32>,
     pub ticket: i64,
     pub server_time_us: Option<i64>,
-    /// Reported on a quorum, where it tells a held lock from a split vote.
+    /// Reported on a quorum, where it tells a held lock from a split vote. etcd, ZooKeeper and MySQL report the newest holder.
     pub holder: Option<Fingerprint>,
     /// Whether the caller's queue entry existed before this request.
     pub was_queued: bool,

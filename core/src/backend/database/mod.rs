@@ -23,7 +23,7 @@ pub(super) use login_backoff::LOGIN_TIMEOUT;
 pub(super) use nodes::Node;
 pub(super) use session::{
     Attempt, Contender, DatabaseSession, Driver, HolderEntry, Snapshot, WOKEN_TOGETHER, admits, also_admitted, busy,
-    demand, following, queues_behind,
+    demand, fingerprint, following, queues_behind,
 };
 pub(super) use streams::{Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
 

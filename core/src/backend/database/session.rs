@@ -8,7 +8,7 @@ use super::{Database, DbFuture, Node};
 use crate::backend::capability::Capability;
 use crate::backend::checks::{Finding, Verdict};
 use crate::backend::mode::Mode;
-use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
+use crate::backend::reply::{AcquireReply, Busy, Expiry, Fingerprint, Upkeep};
 use crate::net::risks::Check;
 use futures_util::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
@@ -83,6 +83,11 @@ pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> Busy {
     let (rank, ticket) = (rank.map(|ahead| ahead.try_into().unwrap_or(u32::MAX)), ticket.cast_signed());
     let expiry = Expiry::In(whole_ms(retry_in));
     Busy { expiry, rank, ticket, server_time_us: Some(ticket), holder: None, was_queued: false, upkeep: Upkeep::Shared }
+}
+
+/// Identifies a holder by its fence or its position.
+pub(crate) fn fingerprint(id: impl ToString) -> Fingerprint {
+    Fingerprint { hash: id.to_string(), is_foreign: false }
 }
 
 /// The reply to a contender that [follows](Attempt::follows) another, and has joined the queue without reading it.

@@ -15,7 +15,8 @@ use super::leases::Lease;
 use super::session::{Etcd, NEAREST_WAITERS, holder_value, is_reader, lease_id};
 use super::waiter_leases::RENEWAL_INTERVAL;
 use crate::backend::database::{
-    Attempt, Contender, DatabaseSession, DbResult, WOKEN_TOGETHER, admits, also_admitted, busy, demand, following,
+    Attempt, Contender, DatabaseSession, DbResult, WOKEN_TOGETHER, admits, also_admitted, busy, demand, fingerprint,
+    following,
 };
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy};
@@ -115,7 +116,8 @@ impl Etcd {
                 let retry_in = state.prolonged().map(|(_, remaining)| remaining).fold(CHECK_INTERVAL, Duration::min);
                 let rank = ticket.map(|_| state.waiters_ahead(contender.token).count() as u64);
                 let busy = busy(rank, own.map_or(0, |own| own.mod_revision), retry_in);
-                return Ok(AcquireReply::Busy(Busy { was_queued, ..busy }));
+                let holder = state.holders.iter().map(Entry::fence).max().map(fingerprint);
+                return Ok(AcquireReply::Busy(Busy { was_queued, holder, ..busy }));
             };
         }
     }

@@ -11,7 +11,7 @@ use crate::backend::capability::Capability;
 use crate::backend::checks::Verdict;
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
-    ignore_server_error,
+    fingerprint, ignore_server_error,
 };
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::net::risks::Check;
@@ -300,7 +300,8 @@ impl DatabaseSession for MySql {
                 }
                 let upkeep = if lacks_connection && follows { Upkeep::Unwatched } else { Upkeep::Shared };
                 let busy = busy(Some((jumps_queue || follows).into()), ticket, retry_in);
-                return Ok(AcquireReply::Busy(Busy { was_queued, upkeep, ..busy }));
+                let holder = (row.remaining_us > 0).then(|| fingerprint(row.fence));
+                return Ok(AcquireReply::Busy(Busy { was_queued, holder, upkeep, ..busy }));
             }
             let (fence, name, old_fence) = (row.now.max(row.fence + 1), hex(contender.key), row.fence);
             let (token, ends, label) = (hex(contender.token), from_now(ttl), hex(label));

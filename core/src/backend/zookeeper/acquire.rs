@@ -17,7 +17,7 @@ use super::registry::{ABANDONED_AFTER, Own};
 use super::session::{Session, nodes_deleted};
 use super::stamp::{BASE_LIFETIME, Stamp};
 use super::waiters::Usage;
-use crate::backend::database::{Attempt, Contender, DbResult, WOKEN_TOGETHER, busy, following};
+use crate::backend::database::{Attempt, Contender, DbResult, WOKEN_TOGETHER, busy, fingerprint, following};
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy};
 use crate::error::backend::BackendError;
@@ -86,7 +86,8 @@ impl Session {
                 let rank = listing.waiters_ahead(token).count().saturating_sub(foreign_holder) as u64;
                 let busy =
                     busy(ticket.map(|_| rank), entry.map_or(0, |entry| entry.position.cast_unsigned()), retry_in);
-                return Ok(AcquireReply::Busy(Busy { was_queued, ..busy }));
+                let holder = listing.holders().last().or(listing.foreign_holder()).map(|it| fingerprint(it.position));
+                return Ok(AcquireReply::Busy(Busy { was_queued, holder, ..busy }));
             } else {
                 None
             };

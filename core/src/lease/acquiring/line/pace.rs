@@ -1,5 +1,6 @@
 //! What a line knows about the speed of its queue. It has no I/O and no clock.
 
+use crate::backend::reply::Fingerprint;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -12,6 +13,10 @@ pub(in crate::lease::acquiring) struct Pace {
     pub round_trip: Duration,
     moved_at: Option<Instant>,
     timed_out_at: Option<Instant>,
+    /// Who held the lock at the last look, if the backend reports that.
+    holder: Option<Fingerprint>,
+    /// When the lock was last found free, or with a new holder.
+    changed_hands_at: Option<Instant>,
 }
 
 impl Pace {
@@ -21,6 +26,17 @@ impl Pace {
 
     pub(in crate::lease::acquiring) fn record_move(&mut self, now: Instant) {
         self.moved_at = Some(now);
+    }
+
+    pub(in crate::lease::acquiring) fn changes_hands(&self, now: Instant) -> bool {
+        self.changed_hands_at.is_some_and(|at| now < at + MOVING_FOR)
+    }
+
+    pub(in crate::lease::acquiring) fn record_holder(&mut self, holder: Option<Fingerprint>, now: Instant) {
+        if holder.is_none() || (self.holder.is_some() && self.holder != holder) {
+            self.changed_hands_at = Some(now);
+        }
+        self.holder = holder;
     }
 
     /// A timeout counts as a move only after the next reply, because waiters also time out during an outage.

@@ -60,6 +60,10 @@ impl QueuedAcquire<'_> {
         if !pace.is_moving(now) || !is_queued || reason == AttemptFailure::NoQuorum {
             return None;
         }
+        // Staying takes long, and gains nothing behind one holder.
+        if !self.leaves_atomically() && !pace.changes_hands(now) {
+            return None;
+        }
         if !self.leaves_atomically() && self.entries[0].in_flight.is_none() && !is_near(&self.entries[0]) {
             if !is_first {
                 return None;

@@ -122,6 +122,9 @@ impl QueuedAcquire<'_> {
                         // A backend may queue a follower without a request.
                         let is_timed = request != Request::Yield && busy.upkeep != Upkeep::Unwatched;
                         self.line.pace().record_reply(is_timed.then(|| self.client.clock.now().since(entry.sent_at)));
+                        if is_timed {
+                            self.line.pace().record_holder(busy.holder.clone(), Instant::now());
+                        }
                         self.on_busy(server, &busy);
                         if request == Request::Leave {
                             let entry = &mut self.entries[server];

@@ -190,6 +190,7 @@ impl<'a> QueuedAcquire<'a> {
 
     pub(super) fn into_lease(mut self, name: &str, Claim { fence, started, deadline }: Claim) -> Lease {
         self.line.pace().record_move(Instant::now());
+        self.line.pace().record_holder(None, Instant::now());
         self.overtime = None;
         let may_hold = self.entries.iter_mut().map(|entry| std::mem::take(&mut entry.needs_release)).collect();
         let present = presence_flags(self.entries.len(), |server| self.entries[server].state == State::Claimed(fence));
