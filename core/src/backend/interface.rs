@@ -53,6 +53,8 @@ pub(crate) trait Backend: Locks + Inspection + Values + Send + Sync {
 pub(crate) trait Locks {
     /// Takes the lock if it is free and no live waiter is ahead.
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
+    /// Whether an acquire supports [`IfBusy::Leave`](super::request::IfBusy::Leave).
+    fn leaves_atomically(&self) -> bool;
     /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership>;
     /// Keeps the lock for at least `ttl`. A `background` request tolerates a late reply.
@@ -222,6 +224,9 @@ pub(crate) trait Observer: Send + Sync {
     /// Whether a caller waits in a queue with this token. A waiter sends nothing while it sleeps.
     #[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), allow(dead_code))]
     fn is_waiting(&self, token: &str) -> bool;
+    /// Whether this waiter campaigns in an election.
+    #[cfg_attr(not(feature = "mysql"), allow(dead_code))]
+    fn is_standby(&self, token: &str) -> bool;
     /// Whether this waiter is behind another one of this client, which checks the lock for both.
     #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
     fn follows(&self, server: usize, token: &str) -> bool;

@@ -29,6 +29,8 @@ use std::time::Duration;
 
 /// How many locks one operation reads. They share its timeout.
 const LOCKS_PER_READ: usize = 64;
+/// How long PostgreSQL and ZooKeeper keep the entry of a waiter that has gone, whatever its TTL.
+const QUEUE_ENTRY_LIFETIME: Duration = Duration::from_secs(30);
 
 pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>);
 
@@ -70,17 +72,27 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
         let (ttl, label) = (whole_ms(request.ttl), request.label.to_owned());
         S::expect_acquire(&self.0.database, ttl);
-        let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
+        let ticket = if let IfBusy::Queue(ticket) | IfBusy::Join(ticket) = request.if_busy {
+            Some(ticket.max(0) as u64)
+        } else {
+            None
+        };
         let priority =
             request.new_lease_ttl.map_or(Priority::Normal, |ttl| Priority::of_new_lease(ttl, request.wait_deadline));
         let operation = Operation::on_token(&request.keys.lock, request.token);
         let operation =
             Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
+        let leaves = matches!(request.if_busy, IfBusy::Leave);
+        let joins = matches!(request.if_busy, IfBusy::Join(_));
+        // A woken reader or permit may enter together with the waiters ahead of it.
+        let may_follow = ticket.is_some() && !(request.is_claim && request.keys.mode.max_holders() > 1);
         let observer = self.0.database.setup.observer.clone();
         self.run(operation, move |session, op| async move {
             // In a burst, the line has changed by the time that the operation runs.
-            let follows = ticket.is_some() && observer.follows(0, &op.token);
-            let attempt = Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows };
+            let follows = may_follow && observer.follows(0, &op.token);
+            let is_new = joins && !op.resent;
+            let attempt =
+                Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, is_new, leaves };
             match session.acquire(attempt).await? {
                 AcquireReply::Granted { fence } if fence > MAX_FENCE => {
                     session.release(op.contender(), Duration::ZERO).await?;
@@ -89,6 +101,10 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
                 reply => Ok(reply),
             }
         })
+    }
+
+    fn leaves_atomically(&self) -> bool {
+        S::LEAVES_ATOMICALLY
     }
 
     fn claim(&self, grant: Grant<'_>, ttl: Duration, _as_acquire: Option<Duration>) -> Response<Ownership> {
@@ -122,7 +138,7 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
     }
 
     fn roll_back(&self, request: Release<'_>, retry_for: Duration) {
-        self.0.started().spawn(Job::release(request, false), retry_for);
+        self.0.started().spawn(Job::release(request, false), retry_for.max(QUEUE_ENTRY_LIFETIME));
     }
 
     fn remember_release(&self, request: Release<'_>, ttl: Duration) {

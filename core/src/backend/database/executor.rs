@@ -5,7 +5,6 @@
 
 use super::connector::{Connected, Connector};
 use super::session::whole_ms;
-use super::weak_map::WeakMap;
 use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResult};
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
@@ -17,6 +16,7 @@ use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::{WaitGroup, WaitGuard};
+use crate::runtime::weak_map::WeakMap;
 use futures_util::{FutureExt, TryFutureExt};
 use std::any::Any;
 use std::ops::ControlFlow;
@@ -267,8 +267,12 @@ impl<S: DatabaseSession> Executor<S> {
         if let Priority::NewLease(limit) = operation.priority {
             self.connector.move_watch.before_new_lease(limit).await;
         }
-        // This follows the login, because the releases wait for the same connection.
-        if matches!(operation.priority, Priority::NewLease(_)) && self.traffic().background.count() > 0 {
+        // This follows the login, because the releases wait for the same connection. A queued waiter is woken by them instead: under
+        // overload they never end.
+        if matches!(operation.priority, Priority::NewLease(_))
+            && !operation.accepts_late_result
+            && self.traffic().background.count() > 0
+        {
             let releases = self.background_by_key.get_or_default(&operation.key);
             let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }

@@ -8,7 +8,7 @@ use super::{Database, DbFuture, Node};
 use crate::backend::capability::Capability;
 use crate::backend::checks::{Finding, Verdict};
 use crate::backend::mode::Mode;
-use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
+use crate::backend::reply::{AcquireReply, Busy, Expiry, Fingerprint, Upkeep};
 use crate::net::risks::Check;
 use futures_util::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
@@ -34,6 +34,10 @@ pub(crate) struct Attempt<'a> {
     pub ticket: Option<u64>,
     /// Whether it waits behind another waiter of this client. It then needs only a queue entry, with [`Upkeep::Unwatched`].
     pub follows: bool,
+    /// Whether it joins the queue, and no earlier request has had its token.
+    pub is_new: bool,
+    /// Whether to leave the queue if the lock is busy. It needs [`DatabaseSession::LEAVES_ATOMICALLY`].
+    pub leaves: bool,
 }
 
 /// A contender's part in the admission rule.
@@ -62,12 +66,28 @@ pub(crate) fn admits<'a>(token: &str, others: impl Iterator<Item = &'a str>) -> 
     taken + demand(token).weight <= demand(token).capacity
 }
 
+/// How many of its client's waiters a new holder wakes at most. Each of those wakes further ones.
+pub(crate) const WOKEN_TOGETHER: usize = 16;
+
+/// Returns the first of the `later` waiters, as far as they fit beside contenders with a total weight of `taken`.
+pub(crate) fn also_admitted<'a>(mut taken: u64, later: impl Iterator<Item = &'a str>) -> impl Iterator<Item = &'a str> {
+    later.take_while(move |token| {
+        taken += demand(token).weight;
+        taken <= demand(token).capacity
+    })
+}
+
 /// The reply to a contender that was not admitted. `rank` is the number of waiters ahead, if it is in the queue. `ticket` orders the
 /// queue. The contender should try again after `retry_in`, even without a notification.
 pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> Busy {
     let (rank, ticket) = (rank.map(|ahead| ahead.try_into().unwrap_or(u32::MAX)), ticket.cast_signed());
     let expiry = Expiry::In(whole_ms(retry_in));
     Busy { expiry, rank, ticket, server_time_us: Some(ticket), holder: None, was_queued: false, upkeep: Upkeep::Shared }
+}
+
+/// Identifies a holder by its fence or its position.
+pub(crate) fn fingerprint(id: impl ToString) -> Fingerprint {
+    Fingerprint { hash: id.to_string(), is_foreign: false }
 }
 
 /// The reply to a contender that [follows](Attempt::follows) another, and has joined the queue without reading it.
@@ -108,6 +128,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     const HAS_EQUAL_NODES: bool = false;
     /// If not, a crash can undo a release, so each new connection repeats the latest ones.
     const HAS_DURABLE_RELEASES: bool = true;
+    /// Whether one transaction can either admit a waiter or remove it.
+    const LEAVES_ATOMICALLY: bool = false;
     /// The checks of [`DatabaseSession::examine`], which are unknown if that fails.
     const CHECKS: &[Check] = &[];
     /// Whether [`DatabaseSession::listen`] tests that notifications arrive.

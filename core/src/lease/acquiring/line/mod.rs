@@ -4,6 +4,7 @@
 //! servers reply and whether their entries still exist. So a line costs the servers the same, however long it is. If waiting falls back to
 //! polling, the callers take turns. [`LineState`] makes the decisions.
 
+mod pace;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ pub(super) use state::Standing;
 use crate::backend::{keys::Keys, mode::Mode, reply::Busy};
 use crate::error::backend::BackendError;
 use crate::runtime::{clock::Moment, sync::Locked};
+use pace::Pace;
 use smallvec::SmallVec;
 use state::{Arrival, LineState};
 use std::collections::BTreeMap;
@@ -20,6 +22,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
+
+/// In a longer line, every caller [follows](Place::follows), so that a crowd joins without reading the queue.
+const SHORT_LINE: usize = 16;
 
 /// The lines of one client, by key. A semaphore has one for each limit, because a caller may overtake those with a smaller limit.
 #[derive(Default)]
@@ -38,6 +43,7 @@ struct Line {
     /// Notified when this client releases the lock.
     released: Notify,
     state: Mutex<LineState>,
+    pace: Mutex<Pace>,
 }
 
 /// One caller in its line. Dropping it leaves the line.
@@ -64,7 +70,12 @@ impl Lines {
         let of_key = lines.entry(keys.lock.clone()).or_default();
         let limit = if let Mode::Permits { total, .. } = keys.mode { total } else { 0 };
         let index = of_key.iter().position(|counted| counted.limit == limit).unwrap_or_else(|| {
-            let line = Line { first_attempt: Semaphore::new(0), released: Notify::new(), state: Mutex::default() };
+            let line = Line {
+                first_attempt: Semaphore::new(0),
+                released: Notify::new(),
+                state: Mutex::default(),
+                pace: Mutex::default(),
+            };
             of_key.push(Counted { line: Arc::new(line), limit, callers: 0, next_arrival: 0 });
             of_key.len() - 1
         });
@@ -87,9 +98,11 @@ impl Lines {
 }
 
 impl Place {
-    /// Whether an earlier caller has an entry in the queue of `server`, and checks the lock for this one.
-    pub(in crate::lease) fn follows(&self, server: usize) -> bool {
-        self.line.state.locked().follows(self.arrival, server)
+    /// Whether an earlier caller has an entry in the queue of `server`, and checks the lock for this one. A caller that could share the lock
+    /// with all of a short line checks for itself, or steady traffic would never let that line end.
+    pub(in crate::lease) fn follows(&self, server: usize, mode: Mode) -> bool {
+        let state = self.line.state.locked();
+        state.follows(self.arrival, server) && state.entries(server) >= mode.max_holders().min(SHORT_LINE)
     }
 }
 
@@ -100,6 +113,10 @@ impl Member<'_> {
 
     fn state(&self) -> MutexGuard<'_, LineState> {
         self.place.line.state.locked()
+    }
+
+    pub(super) fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.place.line.pace.locked()
     }
 
     /// Whether other callers of this client wanted the lock earlier.
