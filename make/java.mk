@@ -1,4 +1,4 @@
-# The Java package and its tests. They need Maven, so `make demo` must not depend on them.
+# The Java package and its tests. They need Maven, so `make demo` and `make test` must not depend on them.
 
 MAVEN := mvn --batch-mode --no-transfer-progress -f bindings-java/pom.xml
 QUIET_MAVEN := $(MAVEN) -Dorg.slf4j.simpleLogger.defaultLogLevel=warn
@@ -43,10 +43,13 @@ java-packages: setup-java ## pack the jars, sources and POMs, with the libraries
 	cp bindings-java/pom.xml $(PACKAGES)/java/quorlock-parent-$(VERSION).pom
 	for module in $(notdir $(wildcard bindings-java/quorlock*)); do cp bindings-java/$$module/pom.xml $(PACKAGES)/java/$$module-$(VERSION).pom; done
 
-.PHONY: lint-java
-lint-java: setup-java ## lint the Java package with clippy, Error Prone and NullAway
+.PHONY: lint-java test-java-lint
+lint-java: test-java-lint ## lint the Java package with clippy, Error Prone and NullAway
 	cargo clippy --quiet --profile ci -p quorlock-java -- -D warnings
+
+test-java-lint: setup-java ## the part of lint-java that `make lint` lacks (internal)
 	$(QUIET_MAVEN) -Plint,tests test-compile
+	@echo "ok Error Prone and NullAway"
 
 .PHONY: shop
 shop: ## sell 100 items to 1,000 buyers from two Spring Boot instances, while one freezes and Redis is flushed (UNFENCED=1)

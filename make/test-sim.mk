@@ -22,8 +22,9 @@ ON_CI_DEPENDENCIES = RUSTC_WRAPPER=$(CURDIR)/tests/sim/rustc.sh cargo $(1) --qui
 
 # This runs the mutated copy of the core with no mutant active, which saves a second build.
 .PHONY: test-sim
-test-sim: setup-build ## lint the simulation, and run SEEDS of it
+test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS of it
 	$(call ON_CI_DEPENDENCIES,clippy) --all-targets -- -D warnings
+	$(MAKE) test-sim-cases CASE=slow::
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_JOB_SEED) 60
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_SCHEDULED_SEED) 60
@@ -33,8 +34,8 @@ test-sim: setup-build ## lint the simulation, and run SEEDS of it
 
 # Each simulated process keeps a file descriptor until all cases have ended.
 .PHONY: test-sim-cases
-test-sim-cases: setup-build ## run the scripted cases on the simulated clock, or those whose names contain CASE
-	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) --test cases $(CASE) $(REQUIRE_MATCH)
+test-sim-cases: setup-build ## run the scripted cases on the simulated clock, except those in a `mod slow`, or all whose names contain CASE
+	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) --test cases $(or $(CASE),-- --skip slow::) $(REQUIRE_MATCH)
 
 .PHONY: test-sim-fast
 test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
