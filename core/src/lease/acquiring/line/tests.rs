@@ -40,7 +40,7 @@ fn only_the_first_has_a_timer_and_passes_it_on() {
     let [first, second, third] =
         [1, 2, 3].map(|ticket| waiter(&lines, &keys, entry(ticket), at + Duration::from_secs(ticket as u64 - 1)));
     assert_eq!([&first, &second, &third].map(|it| it.standing(0).check_at), [Some(at), None, None]);
-    assert_eq!([&first, &second].map(|it| it.place().follows(0)), [false, true]);
+    assert_eq!([&first, &second].map(|it| it.place().follows(0, Mode::Exclusive)), [false, true]);
     drop(second);
     assert!(!is_woken(&third));
     drop(first);
