@@ -1,5 +1,6 @@
 """Installing and upgrading the schema, and who owns it."""
 
+import psycopg
 from bed import ROOT
 from databases import program
 from programs import eventually
@@ -49,10 +50,12 @@ def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, poo
     assert client.acquire("job", wait=0).release()
 
 
-def test_a_holder_and_a_waiter_of_schema_version_4_share_the_queue_with_this_version(server, drop_schema, connect, pool):
+def test_a_holder_and_a_waiter_of_schema_version_4_share_the_queue_with_this_version(server, url, drop_schema, connect, pool, stack):
     server.sql((ROOT / "tests/formats/5/postgresql.sql").read_text())
     server.sql(GRANTS.format("app"))
     holder, waiter = "1" * 73, "2" * 73
+    # A waiter counts as alive while its client holds this lock.
+    stack.enter_context(psycopg.connect(url, autocommit=True)).execute("SELECT pg_advisory_lock_shared(hashtextextended(%s, 1))", [waiter[:32]])
 
     def take(token):
         return server.sql(f"SET ROLE app; SELECT got FROM quorlock.take('{KEY}', '{token}', {2**32}, {2**32}, 600000000, 'old', 600000000, 60000000)")
