@@ -49,7 +49,7 @@ lint-java: test-java-lint ## lint the Java package with clippy, Error Prone and 
 
 test-java-lint: setup-java ## the part of lint-java that `make lint` lacks (internal)
 	$(QUIET_MAVEN) -Plint,tests test-compile
-	@echo "ok Error Prone and NullAway"
+	@echo; echo "ok Error Prone and NullAway" # Maven does not end its last line
 
 .PHONY: shop
 shop: ## sell 100 items to 1,000 buyers from two Spring Boot instances, while one freezes and Redis is flushed (UNFENCED=1)
