@@ -204,7 +204,10 @@ impl QueuedAcquire<'_> {
     }
 
     pub(super) fn on_message(&mut self, server: usize, message: Message) {
-        self.line.pace().record_move(Instant::now());
+        // A process that was suspended past its deadline reads old messages, which do not show that the queue is moving.
+        if self.overtime.is_some() || self.wait_deadline.is_none_or(|deadline| Instant::now() <= deadline) {
+            self.line.pace().record_move(Instant::now());
+        }
         let (client, interval) = (self.client, self.first_check_interval());
         let entry = &mut self.entries[server];
         match message {
