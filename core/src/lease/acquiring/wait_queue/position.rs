@@ -182,9 +182,7 @@ impl QueuedAcquire<'_> {
         entry.state = if queued { State::Queued } else { State::Absent };
         entry.was_busy = true;
         let earlier_rank = std::mem::replace(&mut entry.rank, busy.rank.filter(|_| busy.upkeep != Upkeep::Unwatched));
-        if entry.rank.is_some() && entry.rank < earlier_rank {
-            self.line.pace().record_move(Instant::now());
-        }
+        let has_advanced = entry.rank.is_some() && entry.rank < earlier_rank;
         let delay = match busy.expiry {
             // Notifications do not reach us yet, so poll.
             _ if !queued && entry.sent_on.is_none() => MAX_BACKOFF,
@@ -198,16 +196,16 @@ impl QueuedAcquire<'_> {
         };
         let check_at = Instant::now() + delay.min(max_delay) + STAGGER * rank.min(MAX_STAGGERED);
         entry.next_check = (!queued).then_some(check_at);
+        if has_advanced {
+            self.record_move();
+        }
         if queued {
             self.line.record_entry(server, busy, check_at);
         }
     }
 
     pub(super) fn on_message(&mut self, server: usize, message: Message) {
-        // A process that was suspended past its deadline reads old messages, which do not show that the queue is moving.
-        if self.overtime.is_some() || self.wait_deadline.is_none_or(|deadline| Instant::now() <= deadline) {
-            self.line.pace().record_move(Instant::now());
-        }
+        self.record_move();
         let (client, interval) = (self.client, self.first_check_interval());
         let entry = &mut self.entries[server];
         match message {
@@ -228,6 +226,13 @@ impl QueuedAcquire<'_> {
             }
             Message::Inquire { ticket } if ticket <= self.ticket => entry.inquired = true,
             _ => {}
+        }
+    }
+
+    /// A process that was suspended past its deadline reads old messages and replies, which do not show that the queue is moving.
+    fn record_move(&self) {
+        if self.overtime.is_some() || self.wait_deadline.is_none_or(|deadline| Instant::now() <= deadline) {
+            self.line.pace().record_move(Instant::now());
         }
     }
 
