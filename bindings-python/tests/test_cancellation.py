@@ -440,13 +440,29 @@ def test_the_handler_of_a_task_group_that_swallows_the_cancellation_is_work(run)
     run(lambda client: ends_as_lost(client, work))
 
 
+@contextlib.asynccontextmanager
+async def backported_timeout(delay):
+    """Before Python 3.11.3, `asyncio.timeout` raises CancelledError in a task that was cancelled earlier, with or without quorlock."""
+    cancelling = asyncio.current_task().cancelling()
+    try:
+        async with asyncio.timeout(delay) as scope:
+            yield
+    except asyncio.CancelledError as error:
+        if scope.expired() and asyncio.current_task().cancelling() <= cancelling:
+            raise TimeoutError from error
+        raise
+
+
+timeout_after = asyncio.timeout if sys.version_info >= (3, 11, 3) else backported_timeout
+
+
 async def time_out():
-    async with asyncio.timeout(0):
+    async with timeout_after(0):
         await forever()
 
 
 async def time_out_in_a_task_group():
-    async with asyncio.timeout(0), asyncio.TaskGroup() as group:
+    async with timeout_after(0), asyncio.TaskGroup() as group:
         group.create_task(forever())
         await forever()
 
