@@ -1,4 +1,4 @@
-"""The single-statement acquire, the first batch and the handoff lock: what they save, and that they change no outcome."""
+"""The single-statement acquire, the first batch and the wake-up of a handoff: what they save, and that they change no outcome."""
 
 import contextlib
 import os
@@ -157,7 +157,7 @@ def test_a_failed_attempt_changes_nothing(server: MySQL, connect: Connect, run: 
 
 
 def test_a_waiter_of_an_earlier_version_keeps_its_turn(server: MySQL, connect: Connect, run: Run) -> None:
-    """Such a waiter has the queue lock but no handoff lock, and acquires by comparing the fence."""
+    """Such a waiter has the queue lock but no token lock, and acquires by comparing the fence."""
     client = connect(claim_window=30, ttl=120)
     with client.lock("job") as lease:
         assert run(f"SELECT GET_LOCK({QUEUE_LOCK}, 0) {server.row(KEY)}") == 1
@@ -207,13 +207,18 @@ def test_a_new_client_can_inspect_a_locked_table(connect: Connect, run: Run) -> 
             run("UNLOCK TABLES")
 
 
-def test_the_first_waiter_blocks_on_the_handoff_lock(server: MySQL, proxy: RecordingProxy, connect: Connect, enqueue: Any, run: Run) -> None:
-    """The test's session plays a holder that is frozen with its handoff lock."""
-    lease = connect().acquire("job")
+@pytest.mark.parametrize("has_queue_lock", [False, True])
+def test_a_holder_of_any_version_is_no_waiter_and_is_followed(server: MySQL, connect: Connect, enqueue: Any, run: Run, has_queue_lock: bool) -> None:
+    """The test's session plays a holder just after its grant. Earlier versions keep only the token lock then."""
+    client = connect()
+    lease = client.acquire("job")
     assert run(f"SELECT GET_LOCK(SHA2(token, 224), 0) {server.row(KEY)}") == 1
-    waiter = enqueue(connect(proxy.url))
-    eventually(lambda: sum("IF(GET_LOCK(" in query for query in proxy.queries) > 1)
+    assert not has_queue_lock or run(f"SELECT GET_LOCK({QUEUE_LOCK}, 0) {server.row(KEY)}") == 1
+    assert client.inspect("job").waiters == 0
+    waiter = enqueue(connect())
+    assert client.inspect("job").waiters == 1
     assert not waiter.done() and lease.release()
+    run(f"SELECT RELEASE_LOCK({QUEUE_LOCK}) {server.row(KEY)}")
     assert waiter.result(20).fence > lease.fence
 
 
@@ -235,12 +240,12 @@ def test_a_wake_up_that_overtakes_its_release_grants_nothing(
 ) -> None:
     gate = stack.enter_context(contextlib.closing(ReleaseGate(server)))
     first, client = connect().acquire("job"), connect(gate.url, ttl=600, server_timeout=60)
-    # It releases immediately, so it still has its handoff lock.
+    # It releases immediately, so it still has the queue lock.
     released = pool.submit(lambda: client.acquire("job").release())
     eventually(lambda: server.waiting(KEY))
     waiter = enqueue(connect(proxy.url))
     first.release()
-    eventually(lambda: any("DO RELEASE_LOCK(SHA2(" in query for query in gate.queries))
+    eventually(lambda: any("DO RELEASE_LOCK(" in query for query in gate.queries))
     seen = len(proxy.queries)
     eventually(lambda: len(proxy.queries) > seen + 5)
     assert not waiter.done() and not released.done()

@@ -5,7 +5,7 @@
 use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
 use super::queue::{POLL_INTERVAL, Queue};
-use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
+use super::schema::{self, NOW, QUEUE_LOCK, TOKEN_LOCK};
 use super::{checks, pool, sessions, wire};
 use crate::backend::capability::Capability;
 use crate::backend::checks::Verdict;
@@ -57,9 +57,9 @@ impl LockRow {
     const NEXT_COLUMN: usize = 9;
 
     fn columns() -> String {
-        // A waiter that has just been granted the lock may still hold the queue lock.
+        // A new holder keeps the queue lock for a moment.
         let first = format!("IS_USED_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock'))");
-        let has_waiter = format!("{first} <> COALESCE(IS_USED_LOCK(COALESCE({HANDOFF_LOCK}, 'quorlock')), 0)");
+        let has_waiter = format!("{first} <> COALESCE(IS_USED_LOCK(COALESCE({TOKEN_LOCK}, 'quorlock')), 0)");
         format!(
             "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {has_waiter}, {NOW}"
         )
@@ -283,10 +283,11 @@ impl DatabaseSession for MySql {
         }
         if let Some(reply) = self.acquire_if_free(&attempt).await? {
             if matches!(reply, AcquireReply::Granted { .. }) {
-                self.queue.leave_as_holder(contender.token).await;
+                self.queue.leave_as_holder(contender.token, ttl).await;
             }
             return Ok(reply);
         }
+        self.queue.record_busy(contender.token);
         let fence = loop {
             let Some(row) = self.row(contender.key).await? else {
                 self.insert(contender, ttl, label).await?;
@@ -333,7 +334,7 @@ impl DatabaseSession for MySql {
                 break fence;
             }
         };
-        self.queue.leave_as_holder(contender.token).await;
+        self.queue.leave_as_holder(contender.token, ttl).await;
         Ok(AcquireReply::Granted { fence })
     }
 

@@ -5,15 +5,16 @@
 //! open, the server closes its idle session and the next waiter becomes first. If that fails, another client acquires the lock after
 //! `claim_window`, and switches the row to a new queue lock by incrementing the column `bell`.
 //!
-//! Polling would dominate the handoff after a short hold. So a waiter also takes a *handoff lock*, named after its token, and keeps it for
-//! the first moments of its lease. The next waiter blocks on that instead of sleeping between polls. It is only a wake-up: the row decides.
+//! Polling would dominate the handoff after a short hold. So a new holder keeps the queue lock for the first moments of its lease, and a
+//! waiter tries to acquire as soon as it gets that lock. It is only a wake-up: the row decides. The session with the queue lock also has a
+//! *token lock*, which nobody waits for. It tells clients of all versions whether that session is the holder's or a waiter's.
 
 use super::backlog::Backlog;
 use super::connection::{Connection, hex};
 use super::pool::Pool;
-use super::schema::{HANDOFF_LOCK, NOW, QUEUE_LOCK};
-use super::sessions::WAITS_FOR;
-use crate::backend::database::{Attempt, Contender, Database, DbResult, Node, following, ignore_server_error};
+use super::schema::{NOW, QUEUE_LOCK};
+use super::sessions::{TEXT_BYTES, WAITS_FOR};
+use crate::backend::database::{Attempt, Contender, Database, DbResult, Node, following};
 use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
@@ -24,7 +25,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// At most this many waiters of a client have a connection. By default, a server allows 151 in total.
@@ -33,7 +34,7 @@ pub(super) const MAX_CONNECTIONS: usize = 8;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The first waiter's polling interval is a tenth of the time that it has been first, within these bounds.
 const HEAD_POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
-/// How long a new holder keeps its handoff lock, and with it one of the waiters' connections.
+/// How long a new holder keeps the queue lock, and with it one of the waiters' connections.
 const HANDOFF_WINDOW: Duration = Duration::from_millis(100);
 /// The shortest `wait_timeout` of a waiter's session, in seconds.
 const MIN_IDLE_SECONDS: u64 = 2;
@@ -51,7 +52,7 @@ pub(super) struct Queue {
     connections: Arc<Connections>,
     /// By token. Dropping an entry ends its task.
     waiters: Mutex<HashMap<String, Entry>>,
-    /// The former waiters that may still have their handoff lock, by token.
+    /// The former waiters that may still have the queue lock, by token.
     holders: Mutex<HashMap<String, Entry>>,
     /// By key. None is empty.
     backlogs: Mutex<HashMap<String, Backlog>>,
@@ -80,13 +81,15 @@ struct Entry {
 struct Progress {
     has_slot: AtomicBool,
     is_first: AtomicBool,
+    /// Notified when an attempt as the first waiter has failed.
+    found_busy: Notify,
 }
 
 /// What a waiter's task is asked to do.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Stage {
     Wait,
-    /// Leave the queue, but keep the handoff lock.
+    /// Keep the queue lock until the release, or for the handoff window.
     Hold,
     Leave,
 }
@@ -121,6 +124,13 @@ impl Queue {
             .locked()
             .get(token)
             .map(|entry| (entry.queue_lock.clone(), entry.progress.is_first.load(Ordering::Acquire)))
+    }
+
+    /// Makes the first waiter start to poll.
+    pub(super) fn record_busy(&self, token: &str) {
+        let waiters = self.waiters.locked();
+        let first = waiters.get(token).filter(|entry| entry.progress.is_first.load(Ordering::Acquire));
+        first.inspect(|entry| entry.progress.found_busy.notify_one());
     }
 
     /// Whether this token may use one of the waiters' connections. Otherwise nothing wakes it yet.
@@ -236,12 +246,13 @@ impl Queue {
     }
 
     /// Leaves the queue after a grant. The first waiter does so in the background.
-    pub(super) async fn leave_as_holder(&self, token: &str) {
+    pub(super) async fn leave_as_holder(&self, token: &str, ttl: Duration) {
         let entry = self.waiters.locked().remove(token);
         entry.as_ref().inspect(|entry| self.advance(&entry.key));
         match entry {
             Some(entry) if entry.progress.is_first.load(Ordering::Acquire) => {
-                entry.stage.send_replace(Stage::Hold);
+                // The session of a frozen holder must not keep the queue lock beyond the TTL.
+                entry.stage.send_replace(if ttl >= self.idle_timeout() { Stage::Hold } else { Stage::Leave });
                 let mut holders = self.holders.locked();
                 holders.retain(|_, holder| !holder.stage.is_closed());
                 holders.insert(token.to_owned(), entry);
@@ -250,7 +261,7 @@ impl Queue {
         }
     }
 
-    /// Wakes the next waiter for a release, if this holder still has its handoff lock.
+    /// Wakes the next waiter for a release, if this holder still has the queue lock.
     pub(super) async fn hand_off(&self, token: &str) {
         let entry = self.holders.locked().remove(token);
         self.finish(entry).await;
@@ -367,44 +378,40 @@ impl QueueTask {
 
     /// Waits in the queue until the waiter leaves or the server ends the wait. After `Ok`, the session holds no lock.
     async fn wait_in_queue(&self, connection: &mut Connection) -> DbResult<()> {
-        if self.has_left() || !self.sleep_until_first(connection).await? {
+        if self.has_left() {
             return Ok(());
         }
-        self.progress.is_first.store(true, Ordering::Release);
-        let handoff_lock = format!("SHA2({}, 224)", hex(&self.token));
-        let polled = self.poll_row(connection, &handoff_lock).await;
-        self.progress.is_first.store(false, Ordering::Release);
-        polled?;
-        let mut release = format!("DO RELEASE_LOCK('{}'), RELEASE_LOCK({handoff_lock})", self.queue_lock);
-        if *self.stage.borrow() == Stage::Hold {
-            connection.query_once(&format!("DO RELEASE_LOCK('{}')", self.queue_lock)).await?;
+        let token_lock = format!("SHA2({}, 224)", hex(&self.token));
+        if self.sleep_until_first(connection, &token_lock).await? {
+            self.progress.is_first.store(true, Ordering::Release);
+            let polled = self.poll_row(connection).await;
+            self.progress.is_first.store(false, Ordering::Release);
+            polled?;
             let _ = timeout(HANDOFF_WINDOW, self.reaches(Stage::Leave)).await;
-            release = format!("DO RELEASE_LOCK({handoff_lock})");
         }
-        connection.query_once(&release).await.map(drop)
+        // An interrupted statement may have got the locks too. Galera refuses both statements.
+        let release = format!("DO RELEASE_LOCK('{}'), RELEASE_LOCK({token_lock})", self.queue_lock);
+        match connection.query_once(&release).await {
+            Err(error) if error.code != NOT_SUPPORTED => Err(error),
+            _ => Ok(()),
+        }
     }
 
-    /// Returns whether the session has the queue lock.
-    async fn sleep_until_first(&self, connection: &mut Connection) -> DbResult<bool> {
-        let statement = format!("{WAITS_FOR}{}', 86400), '{:.32}'", self.queue_lock, self.token);
-        let id = connection.id;
+    /// Returns whether the session has the queue lock and the token lock.
+    async fn sleep_until_first(&self, connection: &mut Connection, token_lock: &str) -> DbResult<bool> {
+        let wait = format!("{WAITS_FOR}{}', 86400), '{:.32}'", self.queue_lock, self.token);
+        // Other clients take the last quoted string in the process list for the client's ID, so the next quote must be out of their sight.
+        let (id, statement) = (connection.id, format!("{wait:<TEXT_BYTES$}, GET_LOCK({token_lock}, 0)"));
         let result = {
             let mut query = pin!(connection.wire.query(&statement));
             match self.unless_left(&mut query).await {
-                None => self.interrupt(id, &statement, query).await,
+                None => self.interrupt(id, &wait, query).await,
                 result => result,
             }
         };
         match result {
             Some(Ok(outcome)) => Ok(outcome.rows.first().is_some_and(|row| row.is_true(0))),
-            // The statement was interrupted, perhaps just after it got the lock, or it was refused, as on Galera.
-            Some(Err(_)) if connection.wire.ready => {
-                let release = format!("DO RELEASE_LOCK('{}')", self.queue_lock);
-                connection.query_once(&release).await.map(|_| false).or_else(|error| match &*error.code {
-                    NOT_SUPPORTED => Ok(false),
-                    _ => Err(error),
-                })
-            }
+            Some(Err(_)) if connection.wire.ready => Ok(false),
             Some(Err(error)) => Err(error.into()),
             None => Err(BackendError::not_sent("GET_LOCK cannot be interrupted")),
         }
@@ -429,46 +436,22 @@ impl QueueTask {
         None
     }
 
-    /// Takes the handoff lock, and then wakes the waiter whenever the row is free or has a new queue lock, until it leaves.
-    async fn poll_row(&self, connection: &mut Connection, handoff_lock: &str) -> DbResult<()> {
+    /// Wakes the waiter now, and then whenever the row is free or has a new queue lock, until it leaves.
+    async fn poll_row(&self, connection: &mut Connection) -> DbResult<()> {
         let (name, queue_lock, since) = (&self.name, &self.queue_lock, Instant::now());
         let held = format!("name = {name} AND token <> '' AND ends > {NOW} AND {QUEUE_LOCK} = '{queue_lock}'");
-        let is_announced = format!("IS_USED_LOCK(COALESCE({HANDOFF_LOCK}, 'quorlock')) <> CONNECTION_ID()");
-        let mut first_time = format!("GET_LOCK({handoff_lock}, 0)");
+        let poll = format!("SELECT 1 FROM quorlock WHERE {held}");
+        self.connections.database.wake(&self.token, 0);
+        // A poll in flight would delay the release of the queue lock.
+        self.unless_left(timeout(POLL_INTERVAL, self.progress.found_busy.notified())).await;
         while !self.has_left() {
             let mut interval = (since.elapsed() / 10).clamp(HEAD_POLL_INTERVAL.0, HEAD_POLL_INTERVAL.1);
-            let once = std::mem::replace(&mut first_time, "0".into());
-            let poll = format!(
-                "SELECT {HANDOFF_LOCK}, {is_announced}, {once} FROM (SELECT 1) one LEFT JOIN quorlock ON {held}"
-            );
-            let began = Instant::now();
-            match connection.query_once(&poll).await?.rows.pop().filter(|row| !row.bytes(0).is_empty()) {
-                None => {
-                    self.connections.database.wake(&self.token, 0);
-                    interval = HEAD_POLL_INTERVAL.1;
-                }
-                Some(holder) if holder.is_true(1) && !self.has_left() => {
-                    if wait_for_handoff(connection, &holder.get::<String>(0)?).await? {
-                        self.connections.database.wake(&self.token, 0);
-                    } else {
-                        interval = interval.saturating_sub(began.elapsed());
-                    }
-                }
-                Some(_) => {}
+            if connection.query_once(&poll).await?.rows.is_empty() {
+                self.connections.database.wake(&self.token, 0);
+                interval = HEAD_POLL_INTERVAL.1;
             }
             self.unless_left(sleep(interval)).await;
         }
         Ok(())
     }
-}
-
-/// Blocks on another holder's handoff lock for the longest polling interval at most. Returns whether it was released.
-async fn wait_for_handoff(connection: &mut Connection, lock: &str) -> DbResult<bool> {
-    let (ms, seconds) = (HEAD_POLL_INTERVAL.1.as_millis(), HEAD_POLL_INTERVAL.1.as_secs_f64());
-    // MySQL takes whole seconds, so the hint ends the wait there. MariaDB skips the version comment.
-    let wait = format!(
-        "SELECT /*+ MAX_EXECUTION_TIME({ms}) */ IF(GET_LOCK('{lock}', {seconds} /*!50708 + 1 */), RELEASE_LOCK('{lock}'), 0)"
-    );
-    let outcome = ignore_server_error(connection.query_once(&wait).await)?;
-    Ok(outcome.rows.first().is_some_and(|row| row.is_true(0)))
 }

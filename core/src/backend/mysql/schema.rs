@@ -21,8 +21,8 @@ use crate::options::Role;
 pub(super) const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 /// The name of a row's [queue lock](super::queue). It is a hash because such names are global to the server and limited to 64 characters.
 pub(super) const QUEUE_LOCK: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)";
-/// The name of the [handoff lock](super::queue) of a row's holder.
-pub(super) const HANDOFF_LOCK: &str = "SHA2(token, 224)";
+/// The name of the [token lock](super::queue) of a row's holder.
+pub(super) const TOKEN_LOCK: &str = "SHA2(token, 224)";
 /// The version that this client writes. It works with every version.
 const CURRENT: u64 = 2;
 /// Names are binary, because text would compare JOB and job as equal.

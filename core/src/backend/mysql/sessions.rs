@@ -16,7 +16,7 @@ const USER: usize = 1;
 const DB: usize = 3;
 const INFO: usize = 7;
 /// How much of a statement is kept. It covers a waiter's whole `GET_LOCK`.
-const TEXT_BYTES: usize = 140;
+pub(super) const TEXT_BYTES: usize = 140;
 
 /// A session in the client's database.
 pub(super) struct Session {
