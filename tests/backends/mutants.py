@@ -57,7 +57,11 @@ MUTANTS = {
         "a_break_gets_a_fence_between_holder_and_waiter[etcd]",
     ),
     "names are not escaped": ("backend/etcd/session.rs", {""".replace('/', "%2F")""": ""}, "lock_names_are_stored_verbatim[etcd]"),
-    "watch ends without a wake-up": (ETCD, {"database.wake(&token, ": "database.wake(&token[1..], "}, "a_release_wakes_the_next_waiter[etcd]"),
+    "watch ends without a wake-up": (
+        "backend/etcd/wake_up.rs",
+        {"database.wake(&token, ": "database.wake(&token[1..], "},
+        "a_release_wakes_the_next_waiter[etcd]",
+    ),
     # The second edit disables the fast path, which would bypass the bug.
     "row is updated without the compare": (
         MYSQL,

@@ -6,7 +6,7 @@
 //! That condition admits one caller of a semaphore per round trip. So under contention, a caller writes its key *tentatively*: without the
 //! condition, but with a list of the holders in the same transaction. It withdraws the key unless all fit (`tests/model/src/permits.rs`).
 //!
-//! A client's first waiter watches the waiter ahead of it, or else the holders. Its other waiters only write their keys, until
+//! A client's first waiter [watches](super::wake_up) what blocks it. Its other waiters only write their keys, until
 //! they are first or a new holder of that client has found room for them.
 
 use super::entries::{LockEntries, begin_fence_unread};
@@ -24,7 +24,6 @@ use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -352,36 +351,5 @@ impl Etcd {
                 response => return Ok((lease, response?)),
             }
         }
-    }
-
-    /// Keeps a waiter's key alive, and wakes the waiter when an entry that blocks it is deleted, or when the watch fails.
-    fn watch(&self, contender: Contender, own: &Entry, state: &LockEntries) {
-        self.waiter_leases.add(&self.waiter_prefix(contender.key), contender.token, own.lease, own.mod_revision);
-        let (keys, count) = match state.waiters_ahead(contender.token).last() {
-            Some(waiter) => (single_key(&waiter.key), 1),
-            None => (self.conflicting_holders(contender), state.holders.len()),
-        };
-        let (database, grpc) = (self.database.clone(), self.grpc.clone());
-        let (token, revision) = (contender.token.to_owned(), state.revision);
-        let is_next = state.holders.len() == 1 && state.waiters.first().is_some_and(|first| first.key == own.key);
-        let next_in_line = Arc::new(OnceLock::new());
-        let on_deletion = is_next.then(|| (next_in_line.clone(), own.clone()));
-        let watch = self.database.start(async move {
-            let deleted = async {
-                let (from, mut deletions) = grpc.watch(&keys).await?;
-                let unchanged =
-                    |now: Vec<Entry>| now.iter().filter(|entry| entry.mod_revision <= revision).count() == count;
-                if from <= revision || unchanged(grpc.run(Txn::default().list(&keys)).await?.entries) {
-                    deletions.fired().await?;
-                }
-                DbResult::Ok(())
-            };
-            let was_deleted = deleted.await.is_ok();
-            if let Some((next_in_line, own)) = on_deletion.filter(|_| was_deleted) {
-                next_in_line.get_or_init(|| own);
-            }
-            database.wake(&token, if was_deleted { 0 } else { 100 });
-        });
-        self.contention.locked().start_waiting(contender.token, watch, next_in_line);
     }
 }

@@ -15,6 +15,7 @@ mod session;
 mod transport;
 mod version;
 mod waiter_leases;
+mod wake_up;
 mod watches;
 
 pub(super) use session::Etcd;

@@ -14,7 +14,7 @@ use crate::backend::database::{
 };
 use crate::backend::reply::AcquireReply;
 use crate::net::risks::Check;
-use crate::runtime::sync::Locked;
+use crate::runtime::{sync::Locked, weak_map::WeakMap};
 use futures_util::future::{join3, try_join_all};
 use percent_encoding::percent_decode_str;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -58,6 +58,7 @@ impl DatabaseSession for Etcd {
                 leases,
                 waiter_leases,
                 contention,
+                own_releases: WeakMap::default(),
                 epoch,
                 slow_keep_alives,
                 clock,
@@ -136,7 +137,11 @@ impl DatabaseSession for Etcd {
             let (own, others): (Vec<_>, Vec<_>) =
                 entries.into_iter().partition(|entry| entry.token() == contender.token);
             self.contention.locked().set_busy(contender.key, !others.is_empty());
-            (own.iter().any(|entry| entry.key == holder), own)
+            let held = own.iter().any(|entry| entry.key == holder);
+            if held && !others.is_empty() {
+                self.own_releases.get_or_default(&holder).notify_one();
+            }
+            (held, own)
         };
         // A write that got no reply may still arrive. It fails once its lease is revoked.
         let in_doubt = self.leases.locked().in_doubt(&holder);

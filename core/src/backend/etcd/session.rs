@@ -14,10 +14,11 @@ use super::messages::RangeRequest;
 use super::waiter_leases::WaiterLeases;
 use crate::backend::database::{Contender, Database, DbResult};
 use crate::backend::mode::Mode;
-use crate::runtime::sync::Locked;
+use crate::runtime::{sync::Locked, weak_map::WeakMap};
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// A connection stops reusing leases after this many slow keep-alives in a row. The gRPC proxy forwards them only twice a second.
 const MAX_SLOW_KEEP_ALIVES: u32 = 3;
@@ -38,6 +39,8 @@ pub(crate) struct Etcd {
     pub(super) leases: Arc<Mutex<Leases>>,
     pub(super) waiter_leases: Arc<WaiterLeases>,
     pub(super) contention: Mutex<Contention>,
+    /// By holder key. Wakes a successor in this client, whose watch may not have begun yet.
+    pub(super) own_releases: WeakMap<Notify>,
     /// The epoch as it was last read, or 0 if there was none.
     pub(super) epoch: AtomicU64,
     pub(super) slow_keep_alives: AtomicU32,
