@@ -55,6 +55,8 @@ pub(crate) trait Locks {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
     /// Whether an acquire supports [`IfBusy::Leave`](super::request::IfBusy::Leave).
     fn leaves_atomically(&self) -> bool;
+    /// Whether a request is one message on one connection, so that it need not wait for the reply to an earlier one to run after it.
+    fn is_pipelined(&self) -> bool;
     /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership>;
     /// Keeps the lock for at least `ttl`. A `background` request tolerates a late reply.

@@ -20,7 +20,6 @@ pub(crate) struct Acquire<'a> {
     /// The caller waits anyway, so a late reply is better than a retry.
     pub background: bool,
     /// The backend has signalled the waiter's turn, so this request is as urgent as a claim.
-    #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
     pub is_claim: bool,
 }
 

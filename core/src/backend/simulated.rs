@@ -99,6 +99,7 @@ impl<const IS_CONSENSUS: bool> Simulated<IS_CONSENSUS> {
 impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
     const HAS_EQUAL_NODES: bool = IS_CONSENSUS;
     const LEAVES_ATOMICALLY: bool = !IS_CONSENSUS;
+    const IS_PIPELINED: bool = !IS_CONSENSUS;
     const HAS_DURABLE_RELEASES: bool = false;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {

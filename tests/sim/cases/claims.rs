@@ -1,7 +1,7 @@
 //! After a handoff, the waiter must claim the lock within the claim window. Its lease starts only then.
 
 use crate::support::*;
-use quorlock::{ErrorKind::Unavailable, Wait};
+use quorlock::{ErrorKind::Unavailable, Wait, memory_parts::Reply};
 use quorlock_sim::case::*;
 
 #[test]
@@ -41,6 +41,36 @@ fn a_handoff_takes_one_and_a_half_round_trips() {
         advance(ms(400)).await;
         drop(held);
         assert!(takes(900..=905, next).await.unwrap().remaining() > secs(29));
+    });
+}
+
+#[test]
+fn a_handoff_within_one_client_takes_one_round_trip() {
+    case(Single, async || {
+        let (client, mut lease) = holder().await;
+        let waiters = [queue_up(&client).await, queue_up(&client).await, queue_up(&client).await];
+        set_distance(&client, ms(10));
+        for waiter in waiters {
+            let ((), next) = tokio::join!(release(&lease), takes(20..=20, waiter));
+            let next = next.unwrap();
+            assert!(next.fence() > lease.fence() && next.remaining() > ms(29_600));
+            assert_within(29_980..=30_000, server(0).ttl("lock:{a}"));
+            lease = next;
+        }
+    });
+}
+
+#[test]
+fn a_local_waiter_that_wrongly_expects_its_turn_keeps_its_place() {
+    case(Single, async || {
+        let ((client, held), other) = (holder_by_claim().await, client().await);
+        let (local, foreign) = (queue_up(&client).await, queue_up(&other).await);
+        let Reply::List(last) = server(0).run("ZRANGE lock:{a}:queue -1 -1") else { panic!("ZRANGE returns an array") };
+        let Reply::Text(token) = &last[0] else { panic!("a token is a string") };
+        server(0).run(&format!("ZADD lock:{{a}}:queue 1 {}", String::from_utf8_lossy(token)));
+        let lease = hand_off(&held, foreign).await;
+        assert!(!local.is_finished());
+        finish(hand_off(&lease, local).await).await;
     });
 }
 

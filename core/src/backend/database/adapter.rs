@@ -107,6 +107,10 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         S::LEAVES_ATOMICALLY
     }
 
+    fn is_pipelined(&self) -> bool {
+        S::IS_PIPELINED
+    }
+
     fn claim(&self, grant: Grant<'_>, ttl: Duration, _as_acquire: Option<Duration>) -> Response<Ownership> {
         self.extend(grant, ttl, false)
     }

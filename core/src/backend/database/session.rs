@@ -130,6 +130,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     const HAS_DURABLE_RELEASES: bool = true;
     /// Whether one transaction can either admit a waiter or remove it.
     const LEAVES_ATOMICALLY: bool = false;
+    /// See [`Locks::is_pipelined`](crate::backend::interface::Locks::is_pipelined).
+    const IS_PIPELINED: bool = false;
     /// The checks of [`DatabaseSession::examine`], which are unknown if that fails.
     const CHECKS: &[Check] = &[];
     /// Whether [`DatabaseSession::listen`] tests that notifications arrive.

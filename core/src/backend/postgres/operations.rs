@@ -126,6 +126,7 @@ impl DatabaseSession for PostgreSql {
     const HAS_DURABLE_RELEASES: bool = false;
     const CHECKS: &[Check] = &[Check::Persistence, Check::Replication, Check::Connections];
     const LEAVES_ATOMICALLY: bool = true;
+    const IS_PIPELINED: bool = true;
     const TESTS_NOTIFICATIONS: bool = true;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(PostgreSql, Driver)> {

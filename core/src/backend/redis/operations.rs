@@ -150,11 +150,18 @@ impl Locks for Redis {
         (call.new_lease_ttl, call.background) = (new_lease_ttl, background);
         if new_lease_ttl.is_none() {
             call.priority = Priority::Renewal;
+        } else if request.is_claim && !matches!(if_busy, IfBusy::Leave) {
+            // It stays behind the release that it follows, and ahead of a burst.
+            call.priority = Priority::Holder;
         }
         self.send(call, decode::acquire)
     }
 
     fn leaves_atomically(&self) -> bool {
+        true
+    }
+
+    fn is_pipelined(&self) -> bool {
         true
     }
 

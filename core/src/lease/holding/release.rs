@@ -12,7 +12,7 @@ use crate::lease::rollback::{release_in_background, remember_release};
 use crate::quorum::votes::{self, Verdict};
 use crate::quorum::{ballot::Ballot, per_server::PerServer};
 use crate::runtime::{clock::Moment, executor, sync::Locked};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use std::{sync::Arc, time::Duration};
 
 /// The longest time that a handoff notification is expected to be delayed.
@@ -52,6 +52,12 @@ impl HeldLock {
         let release =
             |server: usize, it: &dyn Backend| it.release(plan.request, plan.may_hold[server].then_some(plan.retry_for));
         let mut ballot = Ballot::send_each(client, release, |released| *released);
+        // The first poll sends the release, so the successor's acquire goes out behind it.
+        let wake_successor = async {
+            let successor = client.lines.take_successor(&self.keys.lock).filter(|_| plan.request.delay.is_zero());
+            successor.inspect(|token| client.wakeups.wake(token, client.clock.now()));
+        };
+        join(ballot.next(), wake_successor).await;
         while ballot.tally.yes < majority && ballot.next().await {}
         let verdict = ballot.tally.verdict();
         if verdict == Verdict::No {

@@ -44,6 +44,8 @@ struct Line {
     released: Notify,
     state: Mutex<LineState>,
     pace: Mutex<Pace>,
+    /// The token of the caller that was last told that it is first in the server's queue.
+    successor: Mutex<Option<String>>,
 }
 
 /// One caller in its line. Dropping it leaves the line.
@@ -75,6 +77,7 @@ impl Lines {
                 released: Notify::new(),
                 state: Mutex::default(),
                 pace: Mutex::default(),
+                successor: Mutex::default(),
             };
             of_key.push(Counted { line: Arc::new(line), limit, callers: 0, next_arrival: 0 });
             of_key.len() - 1
@@ -89,6 +92,11 @@ impl Lines {
             place,
             waker: OnceLock::new(),
         }
+    }
+
+    /// Returns the token that will probably get this lock next, once.
+    pub(in crate::lease) fn take_successor(&self, key: &str) -> Option<String> {
+        self.0.locked().get(key)?.first()?.line.successor.locked().take()
     }
 
     /// Wakes the caller that polls for this lock, if there is one.
@@ -117,6 +125,10 @@ impl Member<'_> {
 
     pub(super) fn pace(&self) -> MutexGuard<'_, Pace> {
         self.place.line.pace.locked()
+    }
+
+    pub(super) fn set_successor(&self, token: &str) {
+        *self.place.line.successor.locked() = Some(token.to_owned());
     }
 
     /// Whether other callers of this client wanted the lock earlier.

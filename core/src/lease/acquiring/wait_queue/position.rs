@@ -2,6 +2,7 @@
 
 use super::entry::{Request, State};
 use super::queued_acquire::{QueuedAcquire, Reply, ReplyResult};
+use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
 use crate::backend::request::{Acquire, IfBusy};
 use crate::backend::subscriptions::SubscriptionState;
@@ -202,6 +203,9 @@ impl QueuedAcquire<'_> {
         if queued {
             self.line.record_entry(server, busy, check_at);
         }
+        if busy.rank == Some(0) {
+            self.record_being_next();
+        }
     }
 
     pub(super) fn on_message(&mut self, server: usize, message: Message) {
@@ -219,13 +223,25 @@ impl QueuedAcquire<'_> {
             Message::CheckBy(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.
-                entry.is_woken |= delay.is_zero();
-                let delay = if delay.is_zero() { delay } else { delay + INITIAL_BACKOFF };
+                let is_turn = delay.is_zero();
+                entry.is_woken |= is_turn;
+                let delay = if is_turn { delay } else { delay + INITIAL_BACKOFF };
                 let at = Instant::now() + delay.min(interval);
                 entry.next_check = Some(entry.next_check.map_or(at, |earlier| earlier.min(at)));
+                if !is_turn {
+                    self.record_being_next();
+                }
             }
             Message::Inquire { ticket } if ticket <= self.ticket => entry.inquired = true,
             _ => {}
+        }
+    }
+
+    /// Lets this client's own release wake us, so that our acquire travels right behind it. The server still decides, and a wrong guess
+    /// costs one request.
+    fn record_being_next(&self) {
+        if self.keys.mode == Mode::Exclusive && matches!(&self.client.backends[..], [only] if only.is_pipelined()) {
+            self.line.set_successor(&self.token);
         }
     }
 
