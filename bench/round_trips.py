@@ -8,8 +8,8 @@ each round trip to stderr.
 
 A proxy holds back all replies until every thread of the client and the server sleeps, and then delivers them together. Each delivery is one
 round trip. Concurrent, pipelined and background requests therefore share a round trip, and the count does not depend on the machine's speed.
-The TCP handshake is not counted. The first pair is that of a new process, on a name and a schema that already exist. A handoff counts from
-the start of a release until the waiter of another client has the lock.
+The TCP handshake is not counted. The first pair is that of a new process, on a name and a schema that already exist. A handoff is the average from
+one grant to the next, while 16 callers in four clients, or in one, take turns without holding the lock for any time.
 """
 
 import argparse
@@ -17,6 +17,7 @@ import contextlib
 import json
 import os
 import socket
+import statistics
 import subprocess
 import sys
 import time
@@ -31,7 +32,7 @@ from proxy import HOST, Proxy
 # The round trips that each protocol needs before the first request. Redis and etcd run without a password. PostgreSQL: the TLS request that
 # the server declines, the startup message, and two for SCRAM. MariaDB: the greeting and the authentication. ZooKeeper: the handshake.
 LOGIN = {"redis": 0, "postgresql": 4, "mariadb": 2, "etcd": 0, "zookeeper": 1}
-RUNS, PAIRS, HANDOFFS, LISTED_LOCKS = 3, 5, 12, 300
+RUNS, PAIRS, HANDOFFS, LISTED_LOCKS = 3, 5, 32, 300
 IDLE_POLLS = 3
 TIMEOUT = 120
 TESTBED = os.environ.get("QUORLOCK_TESTBED") or Path(__file__).resolve().parents[1] / "target/ci/quorlock-testbed"
@@ -46,20 +47,21 @@ for line in sys.stdin:
     print(flush=True)
 """
 HANDOFF = """
-import concurrent.futures, itertools, sys, time, quorlock
-clients, pool = [quorlock.Client(sys.argv[1], server_timeout=10) for _ in range(2)], concurrent.futures.ThreadPoolExecutor(1)
-lease = clients[1].acquire("handoff")
-for client in itertools.cycle(clients):
-    input()
-    waiter = pool.submit(client.acquire, "handoff")
-    while not client.inspect("handoff").waiters:
-        time.sleep(0.002)
-    time.sleep(0.01)
-    print(flush=True)
-    input()
-    waiter.add_done_callback(lambda _: print(flush=True))
-    lease.release()
-    lease = waiter.result()
+import asyncio, itertools, random, sys, quorlock
+count, handoffs = map(int, input().split())
+clients, grants = [quorlock.AsyncClient(sys.argv[1], server_timeout=10) for _ in range(count)], itertools.count(1)
+async def take_turns(client, place):
+    await asyncio.sleep(place / 20)
+    while True:
+        async with client.lock(f"handoff-{count}"):
+            if next(grants) % handoffs == 0:
+                print(flush=True)
+async def main():
+    async with clients[0].lock(f"handoff-{count}"):
+        callers = [asyncio.create_task(take_turns(clients[n % count], place)) for place, n in enumerate(random.Random(5).sample(range(16), 16))]
+        await asyncio.sleep(1)
+    await asyncio.gather(*callers)
+asyncio.run(main())
 """
 STATUS = """
 import os, sys, tempfile, quorlock.__main__
@@ -216,14 +218,10 @@ def count_pairs(server: Server, trace: bool) -> dict[str, float]:
     return {case: min(run[case] for run in runs) for case in runs[0]}
 
 
-def count_handoff(server: Server, trace: bool) -> int:
-    counts = []
+def count_handoff(server: Server, clients: int, trace: bool) -> float:
     with contextlib.closing(Client(server, HANDOFF, trace)) as client:
-        for _ in range(HANDOFFS):
-            client.run("queue", counted=False)
-            counts.append(client.run("release"))
-    # The lower quartile, because a waiter's periodic check can fall just after the release, and then needs no wake-up.
-    return sorted(counts)[HANDOFFS // 4]
+        client.run(str(clients), str(HANDOFFS), counted=False)
+        return statistics.median(client.run() for _ in range(RUNS)) / HANDOFFS
 
 
 def count_status(server: Server, trace: bool) -> int:
@@ -243,7 +241,8 @@ def measure(backend: str, trace: bool) -> dict[str, float]:
         # This client creates the schema and loads the scripts.
         subprocess.run([sys.executable, "-B", "-c", PAIR, server.url], input=b"job\n", stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT)
         pairs = count_pairs(server, trace)
-        return {**pairs, "login": LOGIN[backend], "handoff": count_handoff(server, trace), "status": count_status(server, trace)}
+        handoffs = {"handoff": count_handoff(server, 4, trace), "local handoff": count_handoff(server, 1, trace)}
+        return {**pairs, "login": LOGIN[backend], **handoffs, "status": count_status(server, trace)}
 
 
 def main() -> None:
@@ -259,9 +258,9 @@ def main() -> None:
         print(json.dumps(results))
         return
     print("| round trips | pair | pair on a new name | a new client's first pair | of which login |", end=" ")
-    print(f"handoff | status of {LISTED_LOCKS} locks |\n|---|---|---|---|---|---|---|")
+    print(f"handoff | within one client | status of {LISTED_LOCKS} locks |\n|---|---|---|---|---|---|---|---|")
     for backend, counts in results.items():
-        print(f"| {backend} |", *(f"{count:g} |" for count in counts.values()))
+        print(f"| {backend} |", *(f"{round(count, 1):g} |" for count in counts.values()))
 
 
 if __name__ == "__main__":

@@ -220,8 +220,8 @@ def costs(results):
     yield from tab("Modules that Python has imported when it holds its first lock", "beyond the bare interpreter | asyncio",
                    [[fmt(d["modules"]), fmt(bool(d["asyncio"]))] for _, _, d in found(results, "imports")])
     yield from tab(
-        "Round trips", "backend | pair | pair on a new name | a new client's first pair | of which login | handoff | status",
-        [[backend, *(fmt(d[case], 1) for case in ("pair", "new name", "first pair", "login", "handoff", "status"))]
+        "Round trips", "backend | pair | pair on a new name | a new client's first pair | of which login | handoff | within one client | status",
+        [[backend, *(fmt(d[case], 1) for case in ("pair", "new name", "first pair", "login", "handoff", "local handoff", "status"))]
          for _, (backend,), d in found(results, "round_trips")])
 
 
