@@ -48,6 +48,8 @@ struct LockRow {
     queue_lock: String,
     /// Whether a waiter holds the queue lock.
     has_waiter: bool,
+    /// Whether a waiter or the holder does, so that others may be blocked on it.
+    has_queue: bool,
     /// The server's clock.
     now: u64,
 }
@@ -73,6 +75,7 @@ impl LockRow {
             label: row.bytes(5).to_vec(),
             queue_lock: row.get(6)?,
             has_waiter: row.is_true(7),
+            has_queue: !row.bytes(7).is_empty(),
             now: row.get(8)?,
         })
     }
@@ -139,11 +142,10 @@ impl MySql {
     }
 
     async fn snapshot(&self, row: LockRow) -> DbResult<Snapshot> {
-        let LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. } = row;
-        let mut waiters = Vec::new();
-        if has_waiter {
-            // The server does not reveal who the first waiter is.
-            waiters.push(String::new());
+        let LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, has_queue, .. } = row;
+        // The server does not reveal who the waiter with the queue lock is.
+        let mut waiters = Vec::from_iter(has_waiter.then(String::new));
+        if has_queue {
             waiters.extend(self.queue.blocked_clients(&queue_lock).await?);
         }
         let holder = (remaining_us > 0).then(|| HolderEntry { token, fence, remaining: time(remaining_us), label });
