@@ -37,13 +37,16 @@ def test_status_and_watch_write_nothing(start, url):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("third", ["right", "empty", "retired", "with a newer record", "of a younger quorum"])
+@pytest.mark.parametrize("third", ["right", "retired", "with an older record", "with a newer record", "of a younger quorum"])
 def test_no_command_changes_a_quorum(start, bed, url, third):
     a, b, c, other = [url, *bed.servers(3)]
     await_age(other)
     if third == "retired":
         deploy(start, a, b, other)
         start("quorlock", "ping", "--unguarded", quorum(a, b, c)).exits(69)
+        start("quorlock", "forget", "job", quorum(a, b, c)).exits()
+    elif third == "with an older record":
+        start("quorlock", *TICK, quorum(other), "--", "true").exits()
     deploy(start, a, b, c)
     if third == "with a newer record":
         start("quorlock", *TICK, quorum(other), "--", "true").exits()
@@ -58,27 +61,31 @@ def test_no_command_changes_a_quorum(start, bed, url, third):
 
 
 @pytest.mark.slow
-def test_without_a_member_list_only_a_restarted_server_gets_the_record(start, bed, url):
-    a, b, c, other = [url, *bed.servers(3)]
-    await_age(other)
-    start("quorlock", *TICK, quorum(a, b, c), "--restart-guard=false", "--", "true").exits()
-    bed.ask("restart", 2)
-    for third in (other, c):
-        start("quorlock", "status", "job", quorum(a, b, third), "--restart-guard=false").exits()
-    assert [list(keys) for keys in data(other, c)] == [[], [RECORD]]
+@pytest.mark.parametrize("guard", [[], ["--restart-guard=false"]], ids=["with a member list", "without"])
+def test_a_tick_runs_once_although_spares_replace_every_member(start, bed, url, guard):
+    members, spares = [url, *bed.servers(2)], bed.servers(3)
+    await_age(spares[2])
+    assert start("quorlock", *TICK, quorum(*members), *guard, "--", "echo", "ran").exits().out == "ran\n"
+    for index, spare in enumerate(spares):
+        members[index] = spare
+        assert "not copied" not in start("quorlock", "status", "job", quorum(*members), *guard).exits().err
+        assert list(data(spare)[0]) == [RECORD]
+    assert not start("quorlock", *TICK, quorum(*members), *guard, "--", "echo", "ran").exits().out
 
 
 @pytest.mark.slow
-def test_a_wrong_database_number_gets_no_record_and_a_spare_only_once_it_is_a_member(start, bed, url):
-    a, b, c, spare = [url, *bed.servers(3)]
-    await_age(spare)
-    deploy(start, a, b, c)
-    for third in (f"{c}/3", spare):
-        start("quorlock", "status", "job", quorum(a, b, third)).exits().expect("record was not copied.*quorlock ping --unguarded")
-        assert data(third) == [{}]
-    start("quorlock", "ping", "--unguarded", quorum(a, b, spare)).exits(69)
-    assert not start("quorlock", "status", "job", quorum(a, b, spare)).exits().err
-    assert connect(spare).exists(RECORD)
+def test_with_mixed_database_numbers_a_record_is_restored_but_not_replaced(start, bed, url):
+    a, b, c = [url, *bed.servers(2)]
+    await_age(c)
+    deploy(start, a, b, f"{c}/3")
+    for loss in (["DEL", RECORD], ["FLUSHDB"]):
+        connect(f"{c}/3").execute_command(*loss)
+        assert not start("quorlock", "status", "job", quorum(a, b, f"{c}/3")).exits().err
+        assert connect(f"{c}/3").get(RECORD) == connect(a).get(RECORD)
+    deploy(start, f"{a}/5", f"{b}/5", f"{c}/5")
+    before = data(a, b, f"{c}/5")
+    start("quorlock", "status", "job", quorum(a, b, f"{c}/5")).exits().expect("record was not copied")
+    assert data(a, b, f"{c}/5") == before
 
 
 @pytest.mark.slow

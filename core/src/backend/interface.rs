@@ -9,7 +9,7 @@ use crate::backend::reply::{
     RecordReply, Response, Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, StoreRecord,
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, Repair, StoreRecord,
     StoreResult,
 };
 use crate::backend::subscriptions::Subscription;
@@ -166,8 +166,8 @@ pub(crate) trait Connection: Send + Sync {
     fn vote(&self, _sent: Moment) -> Vote {
         Vote::Full
     }
-    /// Whether a server that lacks a write of this `age` has lost or missed it. Otherwise a URL may belong to another deployment.
-    fn should_have_write(&self, _age: Duration) -> bool {
+    /// Whether this server belongs to the same deployment as a source of the copy, as far as a client with doubtful URLs can tell.
+    fn may_receive(&self, _copy: &Repair) -> bool {
         true
     }
     /// Whether the client has found no schema, and its [role](crate::options::Role) does not install one.

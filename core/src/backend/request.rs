@@ -124,3 +124,13 @@ pub(crate) struct StoreRecord<'a> {
     pub value: &'a str,
     pub ttl: Duration,
 }
+
+/// A read repair of a job's record on one server of a quorum.
+pub(crate) struct Repair<'a> {
+    /// The indexes of the servers that have the latest version.
+    pub sources: &'a [usize],
+    /// Whether the server has an older version.
+    pub overwrites: bool,
+    /// The time since the latest version was written.
+    pub age: Duration,
+}

@@ -9,7 +9,7 @@ pub(crate) enum Role {
     Pinger,
     /// `doctor` takes a test lock, if the schema is installed.
     Examiner,
-    /// `status` and `watch` only read, except that a member of a quorum gets a job's record that it has lost.
+    /// `status` and `watch` only read, except that a server of a quorum gets a job's record that it lacks.
     Observer,
 }
 

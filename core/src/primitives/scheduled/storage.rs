@@ -9,7 +9,7 @@ use super::state::State;
 use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::reply::{RecordReply, Response};
-use crate::backend::request::StoreRecord;
+use crate::backend::request::{Repair, StoreRecord};
 use crate::backend::token::NO_CLIENT;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
@@ -138,18 +138,20 @@ impl Storage {
     async fn repair(self, client: Arc<ClientState>, mut ballot: Ballot<RecordReply>) {
         while ballot.next().await {}
         let Some(latest) = latest(&ballot) else { return };
-        let is_behind =
-            |reply: &RecordReply| reply.value.as_deref().and_then(encoding::version) < encoding::version(latest);
-        let servers = client.backends.iter().zip(&ballot.results);
-        let behind = servers.filter(|(_, result)| matches!(result, Some(Ok(reply)) if is_behind(reply)));
-        // An operator's URL may lead to another deployment, which would then skip the job's tick. A version starts with a clock reading.
-        let source = ballot.replies().find(|reply| reply.value.as_deref() == Some(latest));
-        let age_us =
-            source.zip(encoding::version(latest)).map(|(reply, (fence, _))| reply.time_us.saturating_sub(fence));
-        let (age, trusts_urls) = (Duration::from_micros(age_us.unwrap_or(0)), client.settings.role == Role::Full);
+        let Some(version) = encoding::version(latest) else { return };
+        let replies = ballot.results.iter().enumerate().filter_map(|(i, it)| Some((i, it.as_ref()?.as_ref().ok()?)));
+        let (behind, current): (Vec<_>, Vec<_>) =
+            replies.partition(|(_, reply)| reply.value.as_deref().and_then(encoding::version) < Some(version));
+        let sources: Vec<_> = current.iter().map(|(index, _)| *index).collect();
         let mut requests = Vec::new();
-        for (backend, _) in behind {
-            if trusts_urls || backend.connection().should_have_write(age) {
+        for (index, reply) in behind {
+            // A version starts with a clock reading.
+            let age = Duration::from_micros(reply.time_us.saturating_sub(version.0));
+            let (backend, overwrites) = (&client.backends[index], reply.value.is_some());
+            // An operator's URL may lead to another deployment, which would then skip the job's tick.
+            if client.settings.role == Role::Full
+                || backend.connection().may_receive(&Repair { sources: &sources, overwrites, age })
+            {
                 requests.push(self.send(&**backend, NO_CLIENT, latest));
             } else {
                 events::warn!(

@@ -8,7 +8,7 @@ use crate::backend::redis::checks::{self, EVICTS, Protection};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
-use crate::backend::vote::Vote;
+use crate::backend::{request::Repair, vote::Vote};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
 use crate::net::{tcp, url::Address};
@@ -402,9 +402,9 @@ impl RestartGuard {
         self.members.time_us()
     }
 
-    /// See [`Members::should_have_write`].
-    pub(crate) fn should_have_write(&self, age: Duration) -> bool {
-        self.members.should_have_write(self.index, age)
+    /// See [`Members::may_receive`].
+    pub(crate) fn may_receive(&self, copy: &Repair) -> bool {
+        self.members.may_receive(self.index, copy)
     }
 
     /// See [`Members::vote`].

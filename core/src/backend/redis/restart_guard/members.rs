@@ -10,7 +10,7 @@
 use super::age::Age;
 use super::quorum_clock::QuorumClock;
 use super::roster::{Entry, Replacement, Roster};
-use crate::backend::vote::Vote;
+use crate::backend::{request::Repair, vote::Vote};
 use crate::error::backend::BackendError;
 use crate::options::{ClientSettings, Role};
 use crate::runtime::clock::{Clock, Moment, SystemClock};
@@ -69,7 +69,7 @@ pub(crate) struct Members {
     /// Whether `restart_guard` is explicitly on.
     pub(super) strict: bool,
     pub(super) role: Role,
-    /// Whether an operator's command has met a [foreign server](Members::has_foreign_server). It then stores nothing more.
+    /// Whether an operator's command has URLs that contradict a roster. It then stores none.
     has_wrong_url: AtomicBool,
     /// How long a server is young.
     pub(super) young_period: Duration,
@@ -150,12 +150,8 @@ impl Members {
         }
         self.detect_replacements(&mut all);
         self.update_clock(&all);
-        if self.role != Role::Full && self.has_foreign_server(&all) && !self.has_wrong_url.swap(true, Ordering::Relaxed)
-        {
-            events::warn!(
-                "these URLs differ from the quorum's member list, which stays unchanged: correct them, or if you have replaced \
-                 a server, run `quorlock ping --unguarded --wait 5m`"
-            );
+        if self.role != Role::Full && (0..all.len()).any(|index| self.is_outsider(&all, index)) {
+            self.distrust_urls();
         }
         drop(all);
         self.changes.send_replace(());
@@ -266,31 +262,52 @@ impl Members {
     /// The connected servers that this server's roster lacks, if it has no room for them.
     fn surplus<'a>(&self, all: &'a [Member], source: usize) -> Option<Vec<&'a Identity>> {
         let entries = roster_entries(all, source)?;
-        let unlisted: Vec<_> = unlisted_servers(all, &entries).collect();
+        let connected = all.iter().filter(|member| member.connected).flat_map(|member| &member.identity);
+        let unlisted: Vec<_> = connected.filter(|it| entries.iter().all(|entry| entry.run != it.run)).collect();
         Some(if entries.len() + unlisted.len() > self.count { unlisted } else { Vec::new() })
     }
 
-    /// Whether a roster has no room for a server that was a primary already when it was written. No restart explains that.
-    fn has_foreign_server(&self, all: &[Member]) -> bool {
-        let now = SystemClock.now();
-        let reveals_one = |source: usize| {
+    /// Whether a roster has no room for this server, which was a primary already when it was written. No restart explains that.
+    fn is_outsider(&self, all: &[Member], index: usize) -> bool {
+        let (run, now) = (all[index].run(), SystemClock.now());
+        let excludes = |source: usize| {
             let written = all[source].identity.as_ref()?.roster.as_ref()?.written.at(now);
-            Some(self.surplus(all, source)?.iter().any(|server| server.primary_age.at(now) > written))
+            Some(self.surplus(all, source)?.iter().any(|it| Some(&*it.run) == run && it.primary_age.at(now) > written))
         };
-        (0..all.len()).any(|source| reveals_one(source) == Some(true))
+        (0..all.len()).any(|source| excludes(source) == Some(true))
     }
 
-    /// Whether this server has started since a write of this `age`, or a roster lists all connected servers. Without INFO neither is
-    /// known, and the URL is trusted.
-    pub(super) fn should_have_write(&self, index: usize, age: Duration) -> bool {
-        let (all, now) = (self.all.locked(), SystemClock.now());
-        let has_restarted = all[index].identity.as_ref().is_none_or(|it| it.primary_age.at(now) <= age);
-        let mut rosters = (0..all.len()).filter_map(|source| roster_entries(&all, source));
-        let are_all_listed = rosters.any(|entries| unlisted_servers(&all, &entries).next().is_none());
-        // Deployments that share their servers have the same run IDs.
-        let databases = || all.iter().flat_map(|member| &member.identity).map(|it| it.database);
-        let is_member = are_all_listed && databases().min() == databases().max();
-        !self.has_wrong_url.load(Ordering::Relaxed) && (has_restarted || is_member)
+    /// Keeps an operator's command from storing rosters.
+    pub(super) fn distrust_urls(&self) {
+        if !self.has_wrong_url.swap(true, Ordering::Relaxed) {
+            events::warn!(
+                "these URLs differ from the quorum's member list, which stays unchanged: correct them, or if you have replaced \
+                 or added a server, run `quorlock ping --unguarded --wait 5m`"
+            );
+        }
+    }
+
+    /// See [`Connection::may_receive`](crate::backend::interface::Connection::may_receive).
+    ///
+    /// A spare looks exactly like an unused server behind a wrong URL. It gets the copy, because a stray copy is harmless and a lost one
+    /// is not. Replacing a value needs evidence of membership. Without INFO nothing is known, and the URL is trusted.
+    pub(super) fn may_receive(&self, index: usize, copy: &Repair) -> bool {
+        let all = self.all.locked();
+        let Some(target) = &all[index].identity else { return true };
+        let unlisted = self.surplus(&all, index).unwrap_or_default();
+        let mut sources = copy.sources.iter().map(|source| (*source, &all[*source].identity));
+        sources.any(|(source, identity)| {
+            let Some(identity) = identity else { return true };
+            let is_foreign = self.is_outsider(&all, source) || unlisted.iter().any(|it| it.run == identity.run);
+            let lists_both = |entries: Vec<Entry>| {
+                [target, identity].iter().all(|server| entries.iter().any(|entry| entry.run == server.run))
+            };
+            // Deployments that differ only in their database number have the same run IDs.
+            let is_peer = target.database == identity.database
+                && (0..all.len()).filter_map(|owner| roster_entries(&all, owner)).any(lists_both);
+            let has_restarted = target.primary_age.at(SystemClock.now()) <= copy.age;
+            !is_foreign && (!copy.overwrites || ((is_peer || has_restarted) && !self.is_outsider(&all, index)))
+        })
     }
 
     /// Waits until the first attempt to connect to each server has ended.
@@ -370,12 +387,6 @@ impl Member {
     fn run(&self) -> Option<&str> {
         self.identity.as_ref().filter(|_| self.connected).map(|identity| identity.run.as_str())
     }
-}
-
-/// The connected servers that are not among `entries`.
-fn unlisted_servers<'a>(all: &'a [Member], entries: &[Entry]) -> impl Iterator<Item = &'a Identity> {
-    let connected = all.iter().filter(|member| member.connected).flat_map(|member| &member.identity);
-    connected.filter(|server| entries.iter().all(|entry| entry.run != server.run))
 }
 
 /// The entries of this server's roster, without the runs that this client has seen replaced.
@@ -465,6 +476,30 @@ mod tests {
             assert_eq!(members.roster_differs(0), Some(expected), "{listed}");
         }
         assert_eq!(client([None, None, None]).roster_differs(0), None);
+    }
+
+    #[test]
+    fn a_record_is_withheld_only_on_evidence_of_another_deployment() {
+        let (a, b) = (Some(("a", 900, "a b c")), Some(("b", 900, "a b c")));
+        // Server 0 has the record. The results are for server 2 without a record, and with an older one.
+        for (case, servers, expected) in [
+            ("member", [a, b, Some(("c", 900, "a b c"))], [true, true]),
+            ("member beside a restarted one", [a, Some(("d", 0, "")), Some(("c", 900, "a b c"))], [true, true]),
+            ("restarted", [a, b, Some(("d", 0, ""))], [true, true]),
+            ("spare or single server", [a, b, Some(("d", 900, ""))], [true, false]),
+            ("the same, younger than the record", [a, b, Some(("d", 30, ""))], [true, false]),
+            ("last spare", [Some(("d", 900, "")), Some(("e", 900, "")), Some(("f", 900, ""))], [true, false]),
+            ("of another quorum", [Some(("a", 0, "")), None, Some(("d", 900, "d e f"))], [false, false]),
+            ("restarted, with a foreign source", [Some(("e", 900, "")), b, Some(("d", 0, ""))], [false, false]),
+        ] {
+            let members = client(servers);
+            // The rosters are 10 s old, and the record 60 s.
+            for identity in members.all.locked().iter_mut().flat_map(|member| &mut member.identity) {
+                identity.roster.as_mut().unwrap().written = Age::now(Duration::from_secs(10));
+            }
+            let copy = |overwrites| Repair { sources: &[0], overwrites, age: Duration::from_secs(60) };
+            assert_eq!([false, true].map(|it| members.may_receive(2, &copy(it))), expected, "{case}");
+        }
     }
 
     #[test]

@@ -9,6 +9,7 @@ use crate::backend::redis::info::RunId;
 use crate::backend::redis::sentinel::RESTORE_TIME;
 use crate::backend::redis::{link::Link, reply::Reply, restart_guard::RestartGuard, scan::scan, script::Call};
 use crate::backend::reply::{Pong, Response, Scanned};
+use crate::backend::request::Repair;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::{Subscription, Subscriptions};
 use crate::backend::traffic::Traffic;
@@ -179,8 +180,8 @@ impl Connection for Server {
         self.0.guard.vote(sent)
     }
 
-    fn should_have_write(&self, age: Duration) -> bool {
-        self.0.guard.should_have_write(age)
+    fn may_receive(&self, copy: &Repair) -> bool {
+        self.0.guard.may_receive(copy)
     }
 
     fn quorum_time_us(&self) -> Option<u64> {
