@@ -89,6 +89,22 @@ def test_with_mixed_database_numbers_a_record_is_restored_but_not_replaced(start
 
 
 @pytest.mark.slow
+def test_an_extra_url_joins_the_member_list_only_with_unguarded(start, bed, url):
+    a, b, c, other = urls = [url, *bed.servers(3)]
+    await_age(other)
+    start("quorlock", *TICK, quorum(other), "--", "true").exits()
+    deploy(start, a, b, c)
+    before = data(*urls)
+    start("quorlock", "ping", quorum(*urls)).exits().expect("these URLs differ")
+    start("quorlock", "status", "job", quorum(*urls)).exits().expect("record was not copied")
+    assert data(*urls) == before
+    start("quorlock", "ping", "--unguarded", quorum(*urls)).exits(69)
+    assert not start("quorlock", "ping", quorum(*urls)).exits().err
+    assert not start("quorlock", "status", "job", quorum(*urls)).exits().err
+    assert connect(other).get(RECORD) == connect(a).get(RECORD)
+
+
+@pytest.mark.slow
 def test_a_rolling_restart_keeps_the_record_and_the_member_list(start, bed, url):
     urls = [url, *bed.servers(2)]
     await_age(urls[2])

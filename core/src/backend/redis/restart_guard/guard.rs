@@ -186,7 +186,10 @@ impl RestartGuard {
         server: &str,
     ) -> Result<Identification, BackendError> {
         let roster = OptionFuture::from(self.members.uses_rosters().then(|| self.read_roster(connection)));
-        let (info, roster) = tokio::join!(biased; info::fetch(connection), roster);
+        let smaller = (self.members.role == Role::Pinger && self.members.uses_rosters())
+            .then(|| async { Roster::read(connection, &roster::key(&self.prefix, self.members.count - 1)).await });
+        let (info, roster, smaller) =
+            tokio::join!(biased; info::fetch(connection), roster, OptionFuture::from(smaller));
         let info = match info {
             Ok(info) if !info.run_id.is_empty() => info,
             Ok(_) => return self.unidentified("the server does not report its uptime", server),
@@ -223,6 +226,13 @@ impl RestartGuard {
             }
             None => None,
         };
+        // So far, this server has only been used with one URL fewer.
+        if roster.as_ref().is_some_and(|it| it.entries.is_empty())
+            && let Some(Ok(smaller)) = smaller
+            && !smaller.owned_by(&info.run_id).entries.is_empty()
+        {
+            self.members.distrust_urls();
+        }
         let run = Some(RunId::of(&info));
         Ok(Identification {
             run,
