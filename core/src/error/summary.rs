@@ -67,7 +67,10 @@ fn of_quorum(servers: &[ServerReport]) -> String {
     let (total, causes) = (servers.len(), || servers.iter().map(|server| server.cause.as_str()));
     let answered = causes().filter(|cause| ANSWERED.contains(cause)).count();
     if answered > total / 2 {
-        return format!("no quorum: {answered} of {total} servers answered, but no majority confirmed the request");
+        return format!(
+            "no quorum: {answered} of {total} servers answered, but no majority confirmed the request: they disagree, or one is \
+             under the restart guard"
+        );
     }
     let failures = || causes().filter(|cause| !ANSWERED.contains(cause) && *cause != PENDING);
     // A call returns as soon as too many servers have failed. Those that it did not wait for are not to blame.
@@ -95,7 +98,7 @@ mod tests {
             (&["granted", refused, "LOADING"], "no quorum: 1 of 3 servers usable"),
             (
                 &["answered", "answered", refused],
-                "no quorum: 2 of 3 servers answered, but no majority confirmed the request",
+                "no quorum: 2 of 3 servers answered, but no majority confirmed the request: they disagree, or one is under the restart guard",
             ),
         ] {
             let report = |cause: &&str| ServerReport { address: "a:1".to_owned(), cause: (*cause).to_owned() };
