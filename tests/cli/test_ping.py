@@ -6,6 +6,7 @@ import re
 import pytest
 import quorlock
 from bed import ROOT, connect
+from programs import eventually
 
 from .helpers import each_build, with_builds
 
@@ -42,6 +43,19 @@ def test_ping_and_doctor_agree_with_run_on_a_single_guarded_server(cli, run):
     run("true", *guarded).exits(69)
     cli("ping").exits()
     cli("ping", "--restart-guard=true", "--max-ttl=1s", "--wait=1m").exits()
+
+
+@pytest.mark.slow
+def test_a_cluster_is_guarded_as_long_as_its_youngest_primary(bed, url):
+    bed.ask("reset")
+    cluster, node = bed.ask("cluster", 3), connect(bed.ask("url", 1))
+    eventually(lambda: node.info()["uptime_in_seconds"] >= 6)
+    bed.ask("kill", 1)
+    bed.ask("start-with-data", 1)
+    with quorlock.Client(cluster, restart_guard=True, max_ttl=100, drift=0) as client:
+        eventually(lambda: client.ping()[0].guarded)
+        for _ in range(30):
+            assert client.ping(10)[0].guarded + node.info()["uptime_in_seconds"] > 100
 
 
 def test_ping_fails_while_the_restart_guard_prevents_grants(cli, run, bed, url):
