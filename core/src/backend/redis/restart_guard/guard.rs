@@ -8,7 +8,7 @@ use crate::backend::redis::checks::{self, EVICTS, Protection};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
-use crate::backend::vote::Vote;
+use crate::backend::{request::Repair, vote::Vote};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
 use crate::net::{tcp, url::Address};
@@ -186,7 +186,10 @@ impl RestartGuard {
         server: &str,
     ) -> Result<Identification, BackendError> {
         let roster = OptionFuture::from(self.members.uses_rosters().then(|| self.read_roster(connection)));
-        let (info, roster) = tokio::join!(biased; info::fetch(connection), roster);
+        let smaller = (self.members.role == Role::Pinger && self.members.uses_rosters())
+            .then(|| async { Roster::read(connection, &roster::key(&self.prefix, self.members.count - 1)).await });
+        let (info, roster, smaller) =
+            tokio::join!(biased; info::fetch(connection), roster, OptionFuture::from(smaller));
         let info = match info {
             Ok(info) if !info.run_id.is_empty() => info,
             Ok(_) => return self.unidentified("the server does not report its uptime", server),
@@ -223,6 +226,13 @@ impl RestartGuard {
             }
             None => None,
         };
+        // So far, this server has only been used with one URL fewer.
+        if roster.as_ref().is_some_and(|it| it.entries.is_empty())
+            && let Some(Ok(smaller)) = smaller
+            && !smaller.owned_by(&info.run_id).entries.is_empty()
+        {
+            self.members.distrust_urls();
+        }
         let run = Some(RunId::of(&info));
         Ok(Identification {
             run,
@@ -402,9 +412,9 @@ impl RestartGuard {
         self.members.time_us()
     }
 
-    /// See [`Members::should_have_write`].
-    pub(crate) fn should_have_write(&self, age: Duration) -> bool {
-        self.members.should_have_write(self.index, age)
+    /// See [`Members::may_receive`].
+    pub(crate) fn may_receive(&self, copy: &Repair) -> bool {
+        self.members.may_receive(self.index, copy)
     }
 
     /// See [`Members::vote`].
