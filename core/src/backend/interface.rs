@@ -6,10 +6,10 @@ use crate::backend::keys::Keys;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Notification, Ownership, Pong,
-    RecordReply, Response, Scanned, Waiters,
+    RecordReply, Response, Rewritten, Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, StoreRecord,
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, Rewrite, StoreRecord,
     StoreResult,
 };
 use crate::backend::subscriptions::Subscription;
@@ -205,8 +205,8 @@ pub(crate) trait MultiLock {
 
 /// Holds locks in the format of other libraries, with any token and TTL.
 pub(crate) trait ExactKeys {
-    /// Replaces the token and the TTL; `None` means no expiry. Replies whether `old` held the lock.
-    fn rewrite(&self, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Response<bool>;
+    /// Replaces the token and the TTL.
+    fn rewrite(&self, request: Rewrite<'_>) -> Response<Rewritten>;
 }
 
 /// Sends a request through a capability, or refuses it if the backend has none.

@@ -58,6 +58,17 @@ pub(crate) struct Fingerprint {
     pub is_foreign: bool,
 }
 
+/// The result of replacing a lock's token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rewritten {
+    Now,
+    /// The new token was there already, and the TTL is unchanged.
+    Earlier,
+    /// One of the tokens holds the lock, but with another fence. A request that was resent gets `NotHeld` instead.
+    OtherFence,
+    NotHeld,
+}
+
 /// Whether a token holds a lock with the expected fence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ownership {

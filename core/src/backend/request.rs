@@ -55,6 +55,17 @@ pub(crate) struct Release<'a> {
     pub delay: Duration,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct Rewrite<'a> {
+    pub keys: &'a Keys,
+    pub old: &'a [u8],
+    pub new: &'a [u8],
+    /// `None` means no expiry.
+    pub ttl: Option<Duration>,
+    /// The fence of the grant that is meant, if several grants may have one of the tokens.
+    pub fence: Option<u64>,
+}
+
 pub(crate) struct Adopt<'a> {
     /// The exported lease. The mode of its keys is that of the new token.
     pub grant: Grant<'a>,

@@ -2,24 +2,29 @@
 //!
 //! Such a lock is acquired like any other, in FIFO order and with a fence. Its lease then ends without a release. So nothing renews the
 //! lock, and it outlives its process. It may have any token and TTL, because no local deadline depends on them.
+//!
+//! A token that the caller chooses may also be that of the next holder. So it appears only in rewrites from and to a generated token,
+//! which name their grant by its fence. Everything else, and every retry in the background, uses the generated token.
 
 use crate::backend::binary_key;
 use crate::backend::capability::Capability;
 use crate::backend::interface::{Backend, using};
 use crate::backend::keys::{self, Keys};
-use crate::backend::request::Release;
+use crate::backend::reply::Rewritten;
+use crate::backend::request::{Release, Rewrite};
 use crate::backend::token;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
-use crate::lease::client_state::ClientState;
+use crate::lease::client_state::{AcquireGuard, ClientState};
 use crate::lease::handle::Lease;
+use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::{Event, LastRequest};
-use crate::lease::rollback::release_in_background;
+use crate::lease::rollback::{TentativeToken, release_in_background};
 use crate::limits::MAX_NAMES;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, MAX_NAME_BYTES, Wait};
 use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::retry::{INITIAL_BACKOFF, Retry};
+use crate::quorum::retry::{INITIAL_BACKOFF, NO_WAIT, Retry};
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::clock::Moment;
 use crate::runtime::{self, ProcessLocal, events};
@@ -27,9 +32,12 @@ use futures_util::future::{join_all, try_join_all};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// A shorter TTL is set only after the grant, because a slow reply could otherwise arrive after the lock has expired.
 const MIN_INITIAL_TTL: Duration = Duration::from_secs(1);
+/// A later grant that a release finds after this time is taken to have begun during the call.
+const PROMPT_REPLY: Duration = Duration::from_secs(1);
 
 /// One or more locks that are held by a token instead of a lease, for the drop-in replacements of other libraries.
 #[derive(Clone, Debug)]
@@ -39,6 +47,8 @@ pub struct PlainLock {
     locks: Vec<(String, Keys)>,
     settings: LockSettings,
     poll_interval: Duration,
+    /// See [`PlainLock::tolerating`].
+    outage: Duration,
 }
 
 /// The result of [`PlainLock::acquire`]. Dropping it releases the lock, unless [`Grant::keep`] was called.
@@ -48,6 +58,8 @@ pub struct Grant {
     /// The fencing token. See [`Lease::fence`].
     pub fence: u64,
     lease: Lease,
+    /// Whether the caller has chosen the token.
+    is_chosen: bool,
     kept: AtomicBool,
     deadline: Moment,
 }
@@ -77,7 +89,27 @@ impl PlainLock {
         let options = LockOptions { wait, ..LockOptions::default() };
         let settings = handle.settings().lock_settings(&options)?;
         let lock = Lock::new(handle.clone(), [locks[0].0.clone()], options);
-        Ok(PlainLock { lock, locks, settings, poll_interval: poll_interval.max(INITIAL_BACKOFF) })
+        Ok(PlainLock {
+            lock,
+            locks,
+            settings,
+            poll_interval: poll_interval.max(INITIAL_BACKOFF),
+            outage: Duration::ZERO,
+        })
+    }
+
+    /// Makes every call retry for at least `outage` while the servers are unavailable, however short its timeout is.
+    ///
+    /// The other libraries leave that to the program's Redis client, so pass about as long as that client retries.
+    #[must_use]
+    pub fn tolerating(self, outage: Duration) -> PlainLock {
+        PlainLock { outage: outage.min(MAX_DURATION), ..self }
+    }
+
+    /// Returns the retries of a call that has already seen an outage for `elapsed`.
+    fn retry<'a>(&self, client: &'a ClientState, elapsed: Duration) -> Retry<'a> {
+        let limit = if let Wait::For(timeout) = self.settings.wait { timeout } else { self.settings.ttl };
+        Retry::new(client, Wait::For(limit.max(self.outage).saturating_sub(elapsed)), Duration::ZERO)
     }
 
     /// Acquires the lock as a lease that is renewed automatically. Errors and cancel safety are as for
@@ -87,16 +119,32 @@ impl PlainLock {
     }
 
     async fn acquire_lease(&self, ttl: Option<Duration>, renew: bool) -> Result<Lease> {
-        let ttl = ttl.unwrap_or(self.settings.ttl);
-        let settings =
-            |wait| LockSettings { ttl, wait, renew, poll_interval: Some(self.poll_interval), ..self.settings.clone() };
-        let acquire = |wait| self.lock.acquire_with(self.locks.clone(), settings(wait), None);
-        let (wait, no_wait) = (self.settings.wait, Wait::For(Duration::ZERO));
-        match acquire(wait).await {
-            // The other libraries wait for the reply to an attempt, however short their timeout is.
-            Err(error) if error.kind() == ErrorKind::Unavailable && wait != no_wait => acquire(no_wait).await,
-            result => result,
+        let (wait, ttl) = (self.settings.wait, ttl.unwrap_or(self.settings.ttl));
+        let settings = LockSettings { ttl, renew, poll_interval: Some(self.poll_interval), ..self.settings.clone() };
+        loop {
+            let error = match self.attempt(&settings, wait).await {
+                // The other libraries wait for the reply to an attempt, however short their timeout is.
+                Err(error) if error.kind() == ErrorKind::Unavailable && wait != NO_WAIT => error,
+                Err(error) if error.kind() == ErrorKind::Unavailable && error.elapsed() < self.outage => error,
+                result => return result,
+            };
+            // A wait without a timeout ends when an outage has lasted for one TTL.
+            let elapsed = if let Wait::For(timeout) = wait { timeout.max(error.elapsed()) } else { ttl };
+            let this = PlainLock { settings: settings.clone(), ..self.clone() };
+            let retries = |client: Arc<ClientState>| async move {
+                this.retry(&client, elapsed).run(|| this.attempt(&this.settings, NO_WAIT)).await
+            };
+            match self.lock.handle.run(self.lock.name(), retries).await {
+                Err(error) if error.kind() == ErrorKind::Busy && wait == Wait::Forever => {}
+                // The first attempt after an outage may overtake the rollback of an earlier one, and find that grant.
+                Err(error) if error.kind() == ErrorKind::Busy => return self.attempt(&settings, NO_WAIT).await,
+                result => return result,
+            }
         }
+    }
+
+    async fn attempt(&self, settings: &LockSettings, wait: Wait) -> Result<Lease> {
+        self.lock.acquire_with(self.locks.clone(), LockSettings { wait, ..settings.clone() }, None).await
     }
 
     /// Acquires the lock for `ttl`, or without expiry if that is `None`. `token` defaults to a new random one.
@@ -106,21 +154,37 @@ impl PlainLock {
         let initial_ttl = ttl.map(check_ttl).transpose()?.filter(|ttl| (MIN_INITIAL_TTL..=MAX_DURATION).contains(ttl));
         self.warn_of_long_ttl(ttl.unwrap_or(MAX_DURATION));
         let lease = self.acquire_lease(initial_ttl, false).await?;
-        let needs_no_rewrite = initial_ttl.is_some() && token.is_none() && lease.locks().count() == 1;
+        let is_chosen = token.is_some();
+        let needs_no_rewrite = initial_ttl.is_some() && !is_chosen && lease.locks().count() == 1;
         let token = token.unwrap_or_else(|| lease.first_lock().token().into());
         let (fence, deadline) = (lease.fence(), lease.first_lock().validity().expiry);
-        let mut grant = Grant { token, fence, lease, kept: AtomicBool::new(false), deadline };
+        let mut grant = Grant { token, fence, lease, is_chosen, kept: AtomicBool::new(false), deadline };
         if needs_no_rewrite {
             return Ok(grant);
         }
+        let this = self.clone();
         runtime::run(Box::pin(async move {
             let client = &grant.lease.first_lock().client;
             let started = client.clock.now();
+            let retry = if is_chosen {
+                Retry::new(client, NO_WAIT, Duration::ZERO)
+            } else {
+                this.retry(client, Duration::ZERO)
+            };
             let mut requests = Vec::new();
             for lock in grant.lease.locks() {
-                requests.push(rewrite(client, lock.keys(), lock.token().as_bytes(), &grant.token, ttl));
+                let (old, fence) = (lock.token().as_bytes(), is_chosen.then_some(fence));
+                let request = Rewrite { keys: lock.keys(), old, new: &grant.token, ttl, fence };
+                requests.push(retry.run(move || rewrite(client, request, "set the TTL of")));
             }
-            client.count_failure(try_join_all(requests)).await?;
+            for rewritten in client.count_failure(try_join_all(requests)).await? {
+                match rewritten {
+                    Rewritten::Now => {}
+                    // Once the grant has expired, another library may have set the same token, and those raise no fence.
+                    Rewritten::Earlier if !is_chosen || client.clock.now() < deadline => {}
+                    _ => return Err(not_held()),
+                }
+            }
             grant.deadline = started + validity(client, ttl.unwrap_or(MAX_DURATION));
             Ok(grant)
         }))
@@ -133,14 +197,19 @@ impl PlainLock {
     /// - [`Lost`](crate::ErrorKind::Lost): the lock is not held with this token.
     /// - [`Unavailable`](crate::ErrorKind::Unavailable), Refused, Invalid or Closed, as for [`Lock::acquire`].
     pub async fn extend(&self, token: Vec<u8>, ttl: Duration) -> Result<Duration> {
-        let (locks, settings, ttl) = (self.locks.clone(), self.settings.clone(), check_ttl(ttl)?);
+        let (this, ttl) = (self.clone(), check_ttl(ttl)?);
         self.warn_of_long_ttl(ttl);
         let extend = |client: Arc<ClientState>| async move {
-            let (started, retry) = (client.clock.now(), Retry::new(&client, settings.wait, settings.ttl));
-            for (_, keys) in &locks {
-                retry.run(|| rewrite(&client, keys, &token, &token, Some(ttl))).await?;
+            let (retry, mut deadline) = (this.retry(&client, Duration::ZERO), client.clock.now() + MAX_DURATION);
+            for (_, keys) in &this.locks {
+                let request = Rewrite { keys, old: &token, new: &token, ttl: Some(ttl), fence: None };
+                let attempt = || async {
+                    let sent = client.clock.now();
+                    rewrite(&client, request, "set the TTL of").await.map(|_| sent)
+                };
+                deadline = deadline.min(retry.run(attempt).await? + validity(&client, ttl));
             }
-            Ok((started + validity(&client, ttl)).since(client.clock.now()))
+            Ok(deadline.since(client.clock.now()))
         };
         self.lock.handle.run(self.lock.name(), extend).await
     }
@@ -158,7 +227,7 @@ impl PlainLock {
         }
     }
 
-    /// Releases the lock, and hands it to the first waiter.
+    /// Releases the lock, and hands it to the first waiter. For a token that may be reused, call [`PlainLock::release_chosen`].
     ///
     /// # Errors
     /// - [`Lost`](crate::ErrorKind::Lost): the lock was not held with this token.
@@ -169,14 +238,78 @@ impl PlainLock {
     /// # Cancel safety
     /// Dropping the future does not stop the release.
     pub async fn release(&self, token: Vec<u8>) -> Result<()> {
-        let (locks, settings) = (self.locks.clone(), self.settings.clone());
-        let client = self.lock.handle.state()?.clone();
+        let (this, client) = (self.clone(), self.lock.handle.state()?.clone());
         let all = async move {
             client.left_locks.remove(str::from_utf8(&token).unwrap_or_default());
-            let requests: Vec<_> = locks.iter().map(|(_, keys)| release(&client, keys, &token, &settings)).collect();
+            let (retry, ttl) = (this.retry(&client, Duration::ZERO), this.settings.ttl);
+            let requests: Vec<_> =
+                this.locks.iter().map(|(_, keys)| release(&client, keys, &token, ttl, &retry)).collect();
             join_all(requests).await.into_iter().collect()
         };
         runtime::run_to_completion(Box::pin(all)).await.map_err(|error| error.with_name(self.lock.name()))
+    }
+
+    /// Like [`PlainLock::release`], for a token that the caller has chosen. With the `fence` of its grant, no retry frees a later grant.
+    ///
+    /// # Cancel safety
+    /// The release starts before the future is polled. Dropping the future stops only the retries.
+    pub fn release_chosen(
+        &self,
+        token: Vec<u8>,
+        fence: Option<u64>,
+    ) -> impl Future<Output = Result<()>> + Send + use<> {
+        let ((caller, is_waiting), this, lock) = (watch::channel(()), self.clone(), self.lock.clone());
+        let released = self.lock.handle.state().map(|client| {
+            // The guard keeps an exit from disconnecting between the two steps.
+            let (process, client, guard) = (client.process, client.clone(), AcquireGuard::new(client.clone()));
+            process.run_to_completion(Box::pin(async move {
+                let _guard = guard;
+                let requests: Vec<_> = this
+                    .locks
+                    .iter()
+                    .map(|(_, keys)| this.replace_and_release(&client, keys, &token, fence, &caller))
+                    .collect();
+                join_all(requests).await.into_iter().collect::<Result<()>>()
+            }))
+        });
+        async move {
+            let _is_waiting = is_waiting;
+            released?.await.map_err(|error| error.with_name(lock.name()))
+        }
+    }
+
+    /// Replaces the token with a generated one, and releases that. The lock stays taken until the first step is confirmed, so the retry
+    /// after a lost reply cannot meet the next holder.
+    async fn replace_and_release(
+        &self,
+        client: &Arc<ClientState>,
+        keys: &Keys,
+        token: &[u8],
+        fence: Option<u64>,
+        caller: &watch::Sender<()>,
+    ) -> Result<()> {
+        let (retry, ttl, mut attempts) = (self.retry(client, Duration::ZERO), self.settings.ttl, 0);
+        let (generated, started) = (TentativeToken::new(client, keys, ttl), client.clock.now());
+        let request = Rewrite { keys, old: token, new: generated.token.as_bytes(), ttl: Some(ttl), fence };
+        let replace = || {
+            attempts += 1;
+            let is_retry = attempts > 1;
+            async move {
+                let rewritten = tokio::select! {
+                    biased;
+                    () = caller.closed(), if is_retry => Err(Error::new(ErrorKind::Cancelled, "the caller has left")),
+                    result = rewrite(client, request, "release") => result,
+                };
+                match rewritten? {
+                    Rewritten::OtherFence if is_retry || client.clock.now() > started + PROMPT_REPLY => Err(not_held()),
+                    // Whoever has the token may release the lock, also if it was another caller that acquired it.
+                    Rewritten::OtherFence => rewrite(client, Rewrite { fence: None, ..request }, "release").await,
+                    rewritten => Ok(rewritten),
+                }
+            }
+        };
+        retry.run(replace).await?;
+        release(client, keys, generated.into_token().as_bytes(), ttl, &retry).await
     }
 }
 
@@ -200,20 +333,33 @@ impl Drop for Grant {
         if *self.kept.get_mut() {
             return;
         }
-        // The lease itself only releases the keys that still have its original token.
         for lock in self.lease.locks().filter(|lock| lock.client.is_current()) {
-            let release = Release { keys: lock.keys(), token: &self.token, delay: Duration::ZERO };
-            release_in_background(
-                &lock.client,
-                release,
-                release_retry_time(&lock.client, &self.token, lock.ttl()),
-                |_| true,
-            );
-            // Its release will find nothing, which is no loss.
-            if lock.must_release_after(Event::Release) {
+            // The lease's own release may find nothing, which is no loss.
+            let is_due = lock.must_release_after(Event::Release);
+            if is_due {
                 lock.handle(Event::LastRequest(LastRequest::Done));
-                lock.release_in_background();
             }
+            let finish = move |lock: &Arc<HeldLock>, token: &[u8]| {
+                let release = Release { keys: lock.keys(), token, delay: Duration::ZERO };
+                release_in_background(&lock.client, release, lock.ttl(), |_| true);
+                if is_due {
+                    lock.release_in_background();
+                }
+            };
+            let valid_for = self.deadline.since(lock.client.clock.now()).min(lock.ttl());
+            if !self.is_chosen || valid_for.is_zero() {
+                finish(lock, self.lease.first_lock().token().as_bytes());
+                continue;
+            }
+            let (process, guard) = (lock.client.process, AcquireGuard::new(lock.client.clone()));
+            let (lock, token, fence) = (lock.clone(), self.token.clone(), Some(self.fence));
+            process.spawn(async move {
+                let (_guard, client, new) = (guard, &lock.client, lock.token().as_bytes());
+                let undo = Rewrite { keys: lock.keys(), old: &token, new, ttl: Some(lock.ttl()), fence };
+                let _ =
+                    Retry::new(client, Wait::For(valid_for), valid_for).run(|| rewrite(client, undo, "release")).await;
+                finish(&lock, new);
+            });
         }
     }
 }
@@ -226,18 +372,20 @@ fn validity(client: &ClientState, ttl: Duration) -> Duration {
     votes::validity(ttl.min(MAX_DURATION), client.settings.drift)
 }
 
-/// Returns how long to retry a release in the background: not at all for a caller's own token, which its next lock may reuse.
-fn release_retry_time(client: &ClientState, token: &[u8], ttl: Duration) -> Duration {
-    if token::belongs_to(token, &client.uuid) { ttl } else { Duration::ZERO }
+fn not_held() -> Error {
+    Error::new(ErrorKind::Lost, "the lock expired, or another client holds it")
 }
 
-async fn rewrite(client: &ClientState, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
-    let call = |backend: &dyn Backend| using(backend.exact_keys(), |it| it.rewrite(keys, old, new, ttl));
-    await_majority(client, Ballot::send_guarded(client, call, |held| *held), "set the TTL of").await
+/// Fails with Lost unless one of the tokens holds the lock.
+async fn rewrite(client: &ClientState, request: Rewrite<'_>, action: &str) -> Result<Rewritten> {
+    let call = |backend: &dyn Backend| using(backend.exact_keys(), |it| it.rewrite(request));
+    await_majority(client, Ballot::send_guarded(client, call, |it| *it != Rewritten::NotHeld), action).await
 }
 
-async fn release(client: &ClientState, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
-    let (retry_for, mut attempts) = (release_retry_time(client, token, settings.ttl), 0);
+async fn release(client: &ClientState, keys: &Keys, token: &[u8], ttl: Duration, retry: &Retry<'_>) -> Result<()> {
+    // A token from elsewhere may be reused, so its release is not retried in the background.
+    let retry_for = if token::belongs_to(token, &client.uuid) { ttl } else { Duration::ZERO };
+    let mut attempts = 0;
     let send = || {
         attempts += 1;
         let release = Release { keys, token, delay: Duration::ZERO };
@@ -248,14 +396,21 @@ async fn release(client: &ClientState, keys: &Keys, token: &[u8], settings: &Loc
         };
         await_majority(client, ballot, "release")
     };
-    Retry::new(client, settings.wait, settings.ttl).run(send).await
+    retry.run(send).await.map(drop)
 }
 
-async fn await_majority(client: &ClientState, mut ballot: Ballot<bool>, action: &str) -> Result<()> {
+/// Returns the reply of one server in the majority.
+async fn await_majority<R: Copy + Send + 'static>(
+    client: &ClientState,
+    mut ballot: Ballot<R>,
+    action: &str,
+) -> Result<R> {
     let started = client.clock.now();
     let outcome = match ballot.decide().await {
-        Verdict::Yes => Ok(()),
-        Verdict::No => Err(Error::new(ErrorKind::Lost, "the lock expired, or another client holds it")),
+        Verdict::Yes => {
+            ballot.yes_voters().find_map(|server| ballot.results[server].clone()?.ok()).ok_or_else(not_held)
+        }
+        Verdict::No => Err(not_held()),
         Verdict::NoQuorum | Verdict::Undecided => Err(ballot.error(client, action, started)),
     };
     ballot.detach(client);

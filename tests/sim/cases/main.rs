@@ -10,6 +10,7 @@ mod cancellation;
 mod claims;
 mod databases;
 mod drain;
+mod drop_ins;
 mod elections;
 mod expiry;
 mod failover;

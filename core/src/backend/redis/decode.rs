@@ -6,7 +6,7 @@ use crate::backend::binary_key;
 use crate::backend::interface::Observer;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Busy, Expiry, Fingerprint, Holders, JobState, LockState, NewFence,
-    Notification, Owner, Ownership, RecordReply, Upkeep, Waiters,
+    Notification, Owner, Ownership, RecordReply, Rewritten, Upkeep, Waiters,
 };
 use crate::error::backend::BackendError;
 use crate::options::MAX_DURATION;
@@ -22,6 +22,15 @@ pub(super) fn succeeded(reply: Reply) -> Decoded<bool> {
 /// A resent release that finds no lock counts as a success, because its first copy may have released the lock.
 pub(super) fn released(reply: Reply) -> Decoded<bool> {
     Ok(reply.code() == 1 || reply.resent)
+}
+
+pub(super) fn rewritten(reply: Reply) -> Decoded<Rewritten> {
+    Ok(match reply.code() {
+        1 => Rewritten::Now,
+        2 => Rewritten::Earlier,
+        3 if !reply.resent => Rewritten::OtherFence,
+        _ => Rewritten::NotHeld,
+    })
 }
 
 pub(super) fn acquire(reply: Reply) -> Decoded<AcquireReply> {

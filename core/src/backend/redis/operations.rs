@@ -11,11 +11,11 @@ use crate::backend::mode::Mode;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, RecordReply,
-    Response, Scanned, Waiters,
+    Response, Rewritten, Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreRecord,
-    StoreResult,
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, Rewrite,
+    StoreRecord, StoreResult,
 };
 use crate::backend::supervisor::recent_releases;
 use crate::options::MAX_DURATION;
@@ -340,8 +340,8 @@ impl MultiLock for Redis {
 }
 
 impl ExactKeys for Redis {
-    fn rewrite(&self, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Response<bool> {
-        let call = Call::new(&lua::REWRITE, [&keys.lock]).with((old, new, ttl.unwrap_or_default().as_millis()));
-        self.send(call, decode::succeeded)
+    fn rewrite(&self, Rewrite { keys, old, new, ttl, fence }: Rewrite<'_>) -> Response<Rewritten> {
+        let call = Call::new(&lua::REWRITE, first_keys(keys, 1 + usize::from(fence.is_some())));
+        self.send(call.with((old, new, ttl.unwrap_or_default().as_millis(), fence)), decode::rewritten)
     }
 }

@@ -1,0 +1,168 @@
+//! The drop-ins during an outage, and workers that choose the same token.
+
+use crate::support::*;
+use quorlock::ErrorKind::{Busy, Lost, Unavailable};
+use quorlock::bridge::{Grant, PlainLock};
+use quorlock::{Result, Wait};
+use quorlock_sim::case::*;
+use std::time::Duration;
+
+const NO_WAIT: Wait = Wait::For(Duration::ZERO);
+const TOKEN: &str = "shared";
+
+/// Starts a process as the drop-ins do, whose server has the scripts. Its lock `a` tolerates an outage of 10 s.
+async fn worker(wait: Wait) -> (Process, PlainLock) {
+    let client = client_with(|it| it.exact_keys(true).server_timeout(secs(2))).await;
+    let lock = |name| PlainLock::new(&client, vec![name], Some(wait), ms(100)).unwrap().tolerating(secs(10));
+    let (other, lock) = (lock("other"), lock("a"));
+    other.release(keep(other.acquire(None, None).await).token.clone()).await.unwrap();
+    (client, lock)
+}
+
+fn keep(grant: Result<Grant>) -> Grant {
+    let grant = grant.unwrap();
+    grant.keep();
+    grant
+}
+
+async fn acquire_shared(lock: PlainLock, ttl: Option<Duration>) -> Result<u64> {
+    lock.acquire(Some(TOKEN.into()), ttl).await.map(|grant| keep(Ok(grant)).fence)
+}
+
+#[test]
+fn every_call_outlasts_a_short_outage_without_a_wait() {
+    let stop: fn(Server) = |server| server.stop(secs(5));
+    for fault in [stop, |server| server.freeze(secs(5))] {
+        cases(ONE_AND_THREE, async || {
+            let (_client, lock) = worker(NO_WAIT).await;
+            servers().for_each(fault);
+            let token = keep(takes(5_000..=7_800, lock.acquire(None, Some(secs(30)))).await).token.clone();
+            servers().for_each(fault);
+            assert_within(27_600..=29_698, takes(5_000..=5_800, lock.extend(token.clone(), secs(30))).await.unwrap());
+            servers().for_each(fault);
+            takes(5_000..=5_800, lock.release(token)).await.unwrap();
+            advance(secs(1)).await;
+            assert!(servers().all(|server| !server.has("a")));
+        });
+    }
+}
+
+#[test]
+fn a_long_outage_ends_a_call_after_the_longer_limit() {
+    for (wait, outage, limit) in [(0, 0, 0), (0, 10, 10), (3, 0, 3), (3, 10, 10), (15, 10, 15)] {
+        case(Single, async || {
+            let lock = worker(Wait::For(secs(wait))).await;
+            let (lock, bounds) = (lock.1.clone().tolerating(secs(outage)), || limit * 1000..=limit * 1000 + 20);
+            server(0).stop(FOREVER);
+            assert_fails(Unavailable, takes(bounds(), lock.acquire(None, Some(secs(30)))).await);
+            assert_fails(Unavailable, takes(bounds(), lock.extend(TOKEN.into(), secs(30))).await);
+            assert_fails(Unavailable, takes(bounds(), lock.release(TOKEN.into())).await);
+            assert_fails(Unavailable, takes(bounds(), lock.release_chosen(TOKEN.into(), None)).await);
+        });
+    }
+}
+
+#[test]
+fn a_lock_that_is_held_after_the_outage_is_busy_or_waited_for() {
+    case(Single, async || {
+        let ((_first, impatient), (_second, patient)) = (worker(NO_WAIT).await, worker(Wait::Forever).await);
+        server(0).run("SET a other PX 20000");
+        server(0).stop(secs(5));
+        let busy = takes(5_000..=7_800, impatient.acquire(None, Some(secs(1))));
+        let (busy, granted) = tokio::join!(busy, takes(20_000..=20_200, patient.acquire(None, Some(secs(1)))));
+        assert_fails(Busy, busy);
+        keep(granted);
+    });
+}
+
+#[test]
+fn an_acquire_whose_reply_was_lost_does_not_find_its_own_grant_busy() {
+    case(Single, async || {
+        let (client, lock) = worker(NO_WAIT).await;
+        client.lose_replies();
+        keep(takes(2_000..=7_000, lock.acquire(None, Some(secs(30)))).await);
+    });
+}
+
+#[test]
+fn a_chosen_token_is_released_after_an_outage() {
+    let stop: fn(&Process) = |_| server(0).stop(secs(5));
+    for fault in [stop, |_| server(0).freeze(secs(5)), Process::lose_replies] {
+        case(Single, async || {
+            let (client, lock) = worker(NO_WAIT).await;
+            let fence = acquire_shared(lock.clone(), None).await.unwrap();
+            fault(&client);
+            lock.release_chosen(TOKEN.into(), Some(fence)).await.unwrap();
+            assert!(!server(0).has("a"));
+        });
+    }
+}
+
+#[test]
+fn a_late_release_leaves_the_next_grant_of_its_token() {
+    let partition: fn(&Process) = |client| client.partition(secs(5));
+    let reconnect = |client: &Process| (client.disconnect(), client.partition(ms(1_500))).0;
+    for (fault, ttl) in [(partition, Some(secs(1))), (reconnect, Some(secs(1))), (Process::lose_replies, None)] {
+        case(Single, async || {
+            let ((client, lock), (rival, next)) = (worker(NO_WAIT).await, worker(Wait::Forever).await);
+            let fence = acquire_shared(lock.clone(), ttl).await.unwrap();
+            let next = rival.spawn(acquire_shared(next, None));
+            fault(&client);
+            let released = lock.release_chosen(TOKEN.into(), Some(fence)).await;
+            assert_eq!(released.map_err(|error| error.kind()), if ttl.is_some() { Err(Lost) } else { Ok(()) });
+            assert!(next.await.unwrap() > fence);
+            advance(secs(60)).await;
+            assert!(server(0).has("a"));
+        });
+    }
+}
+
+#[test]
+fn a_late_rewrite_neither_accepts_nor_frees_a_rival_with_its_token() {
+    for is_old_program in [false, true] {
+        case(Single, async || {
+            let ((client, lock), (rival, next)) = (worker(NO_WAIT).await, worker(Wait::Forever).await);
+            let first = client.spawn(acquire_shared(lock, Some(secs(1))));
+            until(|| server(0).has("a")).await;
+            client.delay(server(0), ms(1_500));
+            // The reply to the grant is on its way, so only the rewrite is late.
+            if is_old_program {
+                advance(ms(1_100)).await;
+                server(0).run("SET a shared");
+            } else {
+                rival.spawn(acquire_shared(next, None)).await.unwrap();
+            }
+            client.delay(server(0), Duration::ZERO);
+            assert_fails(Lost, first.await);
+            advance(secs(60)).await;
+            assert!(server(0).has("a"));
+        });
+    }
+}
+
+#[test]
+fn a_rewrite_that_fails_leaves_no_lock_without_a_ttl() {
+    case(Single, async || {
+        let (client, lock) = worker(NO_WAIT).await;
+        let first = client.spawn(acquire_shared(lock, None));
+        until(|| server(0).has("a")).await;
+        server(0).freeze(secs(5));
+        assert_fails(Unavailable, first.await);
+        takes(2_900..=3_500, until(|| !server(0).has("a"))).await;
+    });
+}
+
+#[test]
+fn the_release_of_a_chosen_token_is_retried_only_while_the_caller_waits() {
+    case(Single, async || {
+        let (_client, lock) = worker(NO_WAIT).await;
+        let fence = acquire_shared(lock.clone(), None).await.unwrap();
+        server(0).stop(secs(3));
+        assert!(tokio::time::timeout(secs(1), lock.release_chosen(TOKEN.into(), Some(fence))).await.is_err());
+        advance(secs(60)).await;
+        assert!(server(0).has("a"));
+        // The first attempt needs no caller, and the token releases a later grant too.
+        drop(lock.release_chosen(TOKEN.into(), Some(fence - 1)));
+        takes(0..=10, until(|| !server(0).has("a"))).await;
+    });
+}
