@@ -32,7 +32,12 @@ interface ExecutionStats {
 /** The attempts of a call. A success has one. A failure repeats its final state once for each `retryDelay` that it waited. */
 interface ExecutionResult {
   attempts: ReadonlyArray<Promise<ExecutionStats>>
+  /** When the call began, in ms since the epoch, as in `@sesamecare-oss/redlock`. */
+  start?: number
 }
+
+/** redlock's replacements for its scripts. A subclass can pass the argument on, but the constructor rejects any script that is set. */
+type Scripts = { readonly [name in 'acquireScript' | 'extendScript' | 'releaseScript']?: string | ((script: string) => string) }
 
 /** A signal that aborts when the lock is lost, with the reason in `error`. */
 type RedlockAbortSignal = AbortSignal & { error?: Error; readonly fence: number }
@@ -126,7 +131,7 @@ declare class Redlock4 extends Redlock4Calls {
 
 /** A drop-in replacement for redlock 5 that uses the same keys. A failed call emits `error` for each server that voted against it. */
 declare class Redlock extends Redlock4Calls {
-  constructor(clients: Iterable<Client>, settings?: Partial<Settings>)
+  constructor(clients: Iterable<Client>, settings?: Partial<Settings>, scripts?: Scripts)
   readonly clients: Set<Client>
   readonly settings: Settings
   /** Acquires all `resources` for `duration` ms, in FIFO order. Rejects with an ExecutionError if that fails. */

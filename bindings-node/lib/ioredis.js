@@ -79,4 +79,18 @@ function readIoredis(client) {
   return { nodes: [{ host, port }], path, db, username, password, tls, keyPrefix }
 }
 
-module.exports = { customization, isIoredis, patch, readIoredis }
+/** Matches the source of a retry strategy that gives up at once, such as `() => null`. Calling it could log, or end the process. */
+const neverRetries = /^[^{]*?(=>\s*(null|undefined|false)|\{\s*(return( null| undefined| false)?;?\s*)?\})$/
+
+/** About how many ms the client keeps a command while its server is down, assuming ioredis's own delays. @param {any} client */
+function outageOf(client) {
+  const { enableOfflineQueue, retryStrategy, clusterRetryStrategy, maxRetriesPerRequest = 20, commandTimeout } = optionsOf(client)
+  const strategy = client.isCluster ? clusterRetryStrategy : retryStrategy
+  if (!enableOfflineQueue || client.status === 'end' || typeof strategy !== 'function' || neverRetries.test(String(strategy))) return 0
+  const retries = typeof maxRetriesPerRequest === 'number' && maxRetriesPerRequest >= 0 ? maxRetriesPerRequest : Infinity
+  // Each delay is 50 ms longer than the last, up to 2 s.
+  const rising = Math.min(retries, 40)
+  return Math.min(25 * rising * (rising + 1) + 2000 * (retries - rising), commandTimeout > 0 ? commandTimeout : Infinity)
+}
+
+module.exports = { customization, isIoredis, outageOf, patch, readIoredis }

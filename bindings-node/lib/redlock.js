@@ -5,7 +5,7 @@ const { EventEmitter } = require('node:events')
 const native = require('./native.js')
 const { port, run } = require('./calls.js')
 const { invalid, invalidSecret, orThrow } = require('./error.js')
-const { isIoredis, readIoredis } = require('./ioredis.js')
+const { isIoredis, outageOf, readIoredis } = require('./ioredis.js')
 const { Lease, markInUse } = require('./lease.js')
 const { check, is } = require('./options.js')
 const { common, optionsOf, urlOf } = require('./redis_settings.js')
@@ -150,7 +150,7 @@ class Redlock extends EventEmitter {
     this.on('error', () => {}) // an error event without a listener must not end the process
     this.clients = new Set(typeof clients === 'string' ? [clients] : clients)
     if (this.clients.size === 0) throw new Error('Redlock must be instantiated with at least one redis client.')
-    if (Object.keys(scripts).length > 0) throw invalid('scripts', scripts, 'cannot be changed: those of quorlock keep its queue and its fence')
+    if (Object.values(scripts).some(Boolean)) throw invalid('scripts', scripts, 'cannot be changed: those of quorlock keep its queue and its fence')
     this.settings = merged(usual, settings)
     for (const name of ['lockScript', 'unlockScript', 'extendScript']) {
       if (settings && name in settings) throw invalidSecret(name, {}, 'cannot be changed: the scripts of quorlock keep its queue and its fence')
@@ -209,9 +209,10 @@ class Redlock extends EventEmitter {
 
   /** @param {Lock} lock @param {Partial<Settings>} [settings] */
   async #release(lock, settings) {
+    const start = Date.now()
     lock.expiration = 0
     await this.#call(lock.resources, settings, 'release', lock.value)
-    return { attempts: this.#attempts() }
+    return { attempts: this.#attempts(), start }
   }
 
   /** @param {string[]} resources @param {number} duration @param {any} settings @param {(signal: RedlockAbortSignal) => unknown} routine */
@@ -288,9 +289,10 @@ class Redlock extends EventEmitter {
     const all = merged(this.settings, settings)
     const pause = meanPause(all)
     const wait = all.retryCount === -1 || all.retryCount * pause > year ? Infinity : all.retryCount * pause
-    const lock = orThrow(native.plainLock(keys, wait, all.retryDelay))
+    const outage = Math.min(Math.max(0, ...[...this.clients].filter(isIoredis).map(outageOf)), year)
+    const lock = orThrow(native.plainLock(keys, wait, all.retryDelay, outage))
     // Each acquire is probed, because a prefix can depend on the resource or the current tenant.
-    if ((verb === 'acquire' || verb === 'lease') && [...this.clients].some(reasonToProbe)) await this.#probe(resources[0], wait)
+    if ((verb === 'acquire' || verb === 'lease') && [...this.clients].some(reasonToProbe)) await this.#probe(resources[0], wait, outage)
     const began = performance.now()
     try {
       return await run(this, (/** @type {number} */ number) => lock[verb](number, ...args))
@@ -301,16 +303,18 @@ class Redlock extends EventEmitter {
     }
   }
 
-  /** Throws unless the clients use the same keys as quorlock. @param {any} resource @param {number} wait */
-  async #probe(resource, wait) {
+  /** Throws unless the clients use the same keys as quorlock. @param {any} resource @param {number} wait @param {number} outage */
+  async #probe(resource, wait, outage) {
     /** @type {import('./redlock_probe.js').Release} */
     const release = (settings, name, token) => {
       const server = connect([urlOf(settings)], { ...optionsOf([settings]), exactKeys: true, drift: this.settings.driftFactor, serverTimeout })
       this.#probing.add(server)
-      const lock = orThrow(server.plainLock([keyOf(settings.keyPrefix, name, 0)], serverTimeout, usual.retryDelay))
+      const lock = orThrow(server.plainLock([keyOf(settings.keyPrefix, name, 0)], serverTimeout, usual.retryDelay, 0))
       return run(this, (/** @type {number} */ number) => lock.release(number, token))
     }
-    const errors = await probe([...this.clients], resource, release, Math.min(Math.max(wait, 2 * serverTimeout), 30_000))
+    // In a quorum, the first probe waits for every client, so one server that is down must not use up the whole outage.
+    const timeout = Math.max(wait, 2 * serverTimeout, this.clients.size === 1 ? outage : 0)
+    const errors = await probe([...this.clients], resource, release, Math.min(timeout, 30_000))
     if (!errors) return
     for (const error of errors.values()) {
       this.emit('error', error)

@@ -233,9 +233,16 @@ impl Client {
 
     /// Creates a lock that is held by a token.
     #[napi(catch_unwind)]
-    pub fn plain_lock(&self, names: Vec<Buffer>, wait: f64, retry_delay: f64) -> Either<PlainLock, Failure> {
+    pub fn plain_lock(
+        &self,
+        names: Vec<Buffer>,
+        wait: f64,
+        retry_delay: f64,
+        outage: f64,
+    ) -> Either<PlainLock, Failure> {
         let lock = duration("retryDelay", retry_delay, Unit::Milliseconds).and_then(|poll_interval| {
-            quorlock::bridge::PlainLock::new(&self.client, names, options::wait(Some(wait))?, poll_interval)
+            let lock = bridge::PlainLock::new(&self.client, names, options::wait(Some(wait))?, poll_interval)?;
+            Ok(lock.tolerating(duration("outage", outage, Unit::Milliseconds)?))
         });
         or_failure(lock.map(|lock| PlainLock { lock, port: self.port.clone() }))
     }

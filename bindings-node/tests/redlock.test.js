@@ -3,11 +3,13 @@
 const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const test = require('node:test')
+const { setTimeout: sleep } = require('node:timers/promises')
 const { promisify } = require('node:util')
 const Bluebird = require('bluebird')
 const { Cluster, Redis } = require('ioredis')
 const Redlock4 = require('redlock4')
 const theirs = require('redlock5')
+const { outageOf } = require('../lib/ioredis.js')
 const ours = require('../lib/redlock.js')
 const { Testbed, testbed, until, within } = require('./helpers.js')
 
@@ -268,6 +270,25 @@ test('jitter counts towards the wait', async (t) => {
   assert.ok(await new ours.default(bed.urls, { retryCount: 5, retryDelay: 1, retryJitter: minute }).acquire(['a'], minute))
 })
 
+test('without retries, a call survives a restart as the client does', async (t) => {
+  const bed = await testbed(t)
+  const redlock = new ours.default([disconnectAfter(t, new Redis(bed.urls[0]))], noRetry)
+  await bed.ask('kill 0')
+  const [lock] = await Promise.all([redlock.acquire(['a'], minute), sleep(300).then(() => bed.ask('start 0'))])
+  const before = Date.now()
+  within((await lock.release()).start, before, Date.now())
+})
+
+test("the time for an outage follows the client's settings", () => {
+  const outage = (options) => outageOf(new Redis({ lazyConnect: true, ...options }))
+  const retrying = [{}, { maxRetriesPerRequest: 41 }, { maxRetriesPerRequest: null }, { commandTimeout: 300 }, { retryStrategy: assert.fail }]
+  assert.deepEqual(retrying.map(outage), [10_500, 43_000, Infinity, 300, 10_500])
+  assert.equal(outage({ retryStrategy: (times) => (times > 100 ? null : 50) }), 10_500)
+  assert.equal(outageOf(new Cluster([], { lazyConnect: true })), 10_500)
+  const strategies = [null, () => null, () => {}, function () { return null }].map((retryStrategy) => ({ retryStrategy }))
+  for (const options of [{ maxRetriesPerRequest: 0 }, { enableOfflineQueue: false }, ...strategies]) assert.equal(outage(options), 0)
+})
+
 test('an error includes its cause', async (t) => {
   const bed = await testbed(t)
   await bed.ask('kill 0')
@@ -277,6 +298,7 @@ test('an error includes its cause', async (t) => {
   await assert.rejects(redlock.acquire(['a'], -1), /duration = -1/)
   assert.throws(() => new ours.default([{}]), /must be clients of ioredis, or URLs/)
   assert.throws(() => new ours.default(bed.urls, {}, { acquireScript: 'return 1' }), /scripts = /)
+  assert.ok(new ours.default(bed.urls, {}, { acquireScript: undefined }))
 })
 
 test('import and require return the same exports', async () => {
