@@ -1,6 +1,7 @@
 //! The native part of the drop-in for redis-py's `Lock`.
 
 use crate::call::Call;
+use crate::convert;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use quorlock::bridge;
@@ -16,6 +17,10 @@ pub struct Grant(bridge::Grant);
 
 #[pymethods]
 impl PlainLock {
+    fn tolerating(&self, outage: Bound<'_, PyAny>) -> PyResult<PlainLock> {
+        Ok(PlainLock(self.0.clone().tolerating(convert::duration("outage", &outage)?)))
+    }
+
     fn acquire(&self, token: Option<Vec<u8>>, ttl_ms: Option<u64>) -> Call {
         let lock = self.0.clone();
         let acquire = async move { lock.acquire(token, ttl_ms.map(Duration::from_millis)).await };
@@ -25,6 +30,10 @@ impl PlainLock {
     fn release(&self, token: Vec<u8>) -> Call {
         let lock = self.0.clone();
         Call::new(async move { lock.release(token).await }, |py, ()| Ok(py.None())).unstoppable()
+    }
+
+    fn release_chosen(&self, token: Vec<u8>, fence: Option<u64>) -> Call {
+        Call::new(self.0.release_chosen(token, fence), |py, ()| Ok(py.None()))
     }
 }
 

@@ -13,6 +13,8 @@ from .._redis_py import CLIENT_METHODS, Server, customization, is_class_patched,
 from .._sync import Client
 from ._probe import Probe
 
+YEAR = 365 * 24 * 3600
+
 MAX_SERVER_TIMEOUT = 5.0
 """The longest that one call to a server may take, whatever `socket_timeout` is."""
 
@@ -42,6 +44,20 @@ async def client_of_async(redis: object, name: object = "") -> BaseClient:
         await Probe(redis, client, name, why).check_async(ours)
         _probed.add(getattr(client, "connection_pool", client))
     return ours
+
+
+def outage_of(redis: object) -> float:
+    """Return about how many seconds the client retries a command while its server is down."""
+    client = _settings_of(redis)
+    retry = client.get_connection_kwargs().get("retry") if hasattr(client, "connection_pool") else getattr(client, "retry", None)
+    if not 0 <= (retries := getattr(retry, "_retries", 0)) <= YEAR:
+        return YEAR
+    # The delays are constant, or double up to a cap. Those of a custom backoff count as a second each.
+    backoff = getattr(retry, "_backoff", None)
+    cap = min(getattr(backoff, "_cap", getattr(backoff, "_backoff", 1)), YEAR)
+    rising = [min(cap, getattr(backoff, "_base", cap) * 2**failures) for failures in range(1, min(int(retries), 32) + 1)]
+    # redis-py retries both the command and its connection.
+    return float(min(max(2 * (sum(rising) + cap * (retries - len(rising))), 0), YEAR))
 
 
 def _settings_of(redis: object) -> Any:

@@ -11,7 +11,7 @@ import contextlib
 import inspect
 import math
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, Self, cast
 
 import redis.asyncio.lock
 import redis.lock
@@ -21,11 +21,10 @@ from .. import _events, _quorlock
 from .._base import BaseClient
 from .._errors import InvalidArgumentError, LockBusyError, LockLostError, QuorlockError
 from .._loop import run
-from ._connection import client_of, client_of_async
+from ._connection import YEAR, client_of, client_of_async, outage_of
+from ._valkey import adapt, for_both_libraries
 
 __all__ = ["AsyncLock", "Lock", "Redis"]
-
-YEAR = 365 * 24 * 3600
 
 
 class _Ours:
@@ -49,7 +48,7 @@ class _Ours:
 
     def _plain(self, client: BaseClient, wait: float | None, sleep: float) -> _quorlock.PlainLock:
         _events.ensure_listening()
-        return client._native.plain_lock(self._bytes(self.name), wait, sleep)
+        return client._native.plain_lock(self._bytes(self.name), wait, sleep).tolerating(outage_of(self.redis))
 
     def _acquire(
         self, client: BaseClient, sleep: float | None, blocking: bool | None, wait: float | None, token: object
@@ -67,7 +66,11 @@ class _Ours:
         return self._plain(client, wait, sleep).acquire(None if token is None else self._bytes(token), ttl_ms)
 
     def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
-        return self._plain(client, 1, 1).release(self._bytes(token))  # retries for up to 1 s
+        plain, token = self._plain(client, 1, 1), self._bytes(token)  # retries for at least 1 s
+        acquired_with, is_chosen = getattr(self.local, "acquired_with", (None, True))
+        if token != acquired_with:
+            return plain.release_chosen(token, None)
+        return plain.release_chosen(token, self.local.fence) if is_chosen else plain.release(token)
 
     @contextlib.contextmanager
     def _their_errors(self) -> Iterator[None]:
@@ -85,6 +88,14 @@ class _Ours:
 class Lock(_Ours, redis.lock.Lock):
     """A drop-in replacement for `redis.lock.Lock`."""
 
+    def register_scripts(self) -> None:
+        if not adapt(self):
+            super().register_scripts()
+
+    def __enter__(self) -> Self:
+        with for_both_libraries(self.redis):
+            return cast(Self, super().__enter__())
+
     def acquire(
         self, sleep: float | None = None, blocking: bool | None = None, blocking_timeout: float | None = None, token: str | bytes | None = None
     ) -> bool:
@@ -95,6 +106,7 @@ class Lock(_Ours, redis.lock.Lock):
             except (LockBusyError, LockLostError):
                 return False
         self.local.token, self.local.fence = grant.kept
+        self.local.acquired_with = self.local.token, token is not None
         return True
 
     def do_release(self, expected_token: str | bytes) -> None:
@@ -105,6 +117,14 @@ class Lock(_Ours, redis.lock.Lock):
 class AsyncLock(_Ours, redis.asyncio.lock.Lock):
     """A drop-in replacement for `redis.asyncio.lock.Lock`. A cancelled `acquire` leaves nothing locked."""
 
+    def register_scripts(self) -> None:
+        if not adapt(self):
+            super().register_scripts()  # type: ignore[no-untyped-call]
+
+    async def __aenter__(self) -> Self:
+        with for_both_libraries(self.redis):
+            return cast(Self, await super().__aenter__())  # type: ignore[no-untyped-call]
+
     async def acquire(self, blocking: bool | None = None, blocking_timeout: float | None = None, token: str | bytes | None = None) -> bool:
         with self._their_errors():
             try:
@@ -113,6 +133,7 @@ class AsyncLock(_Ours, redis.asyncio.lock.Lock):
             except (LockBusyError, LockLostError):
                 return False
         self.local.token, self.local.fence = grant.kept
+        self.local.acquired_with = self.local.token, token is not None
         return True
 
     async def do_release(self, expected_token: str | bytes) -> None:
