@@ -26,6 +26,7 @@ use std::time::Duration;
 pub use crate::backend::checks::Finding;
 pub use crate::backend::registration::language;
 pub use crate::error::option_names::camel_case_options;
+pub use crate::lease::handle::early_release::OpenTransaction;
 pub use crate::lease::handle::shared::SharedLease;
 pub use crate::net::risks::{Check, Risk};
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
@@ -40,6 +41,7 @@ pub use crate::runtime::event_loop::EventLoop;
 pub use crate::runtime::owner_thread::{begin_exit, end_host_threads, on_host_thread};
 pub use crate::runtime::shutdown::{EXIT_BUDGET, at_end, close_all};
 pub use crate::runtime::{catch_panic, panic_error, unless_dying};
+pub use crate::sql::early_release::{check_release_after_claim, release_after_claim};
 
 /// The timeout of [`Client::ping`] when the caller of a binding passes none.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Rewrites option names in the core's messages to their spelling in JavaScript and Java: `max_hold` becomes `maxHold`.
 
 /// The options whose names have more than one word.
-const OPTIONS: [&str; 19] = [
+const OPTIONS: [&str; 20] = [
     "server_timeout",
     "exact_keys",
     "idle_timeout",
@@ -21,6 +21,7 @@ const OPTIONS: [&str; 19] = [
     "lock_delay",
     "retry_after",
     "at_least_for",
+    "release_after_claim",
 ];
 
 /// Converts the option names in `text` to camel case. Quoted text is the caller's own, and a path may contain such a name, so both stay

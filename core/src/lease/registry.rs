@@ -43,6 +43,8 @@ struct Leases<L> {
     by_id: BTreeMap<u64, Weak<L>>,
     /// The hashes of each lease's key and token, with its ID. Waiters and late grants look these up, and a scan would delay the renewals.
     by_hash: BTreeSet<(u64, u64)>,
+    /// The IDs of the leases that were released in a transaction that is still open. They stay in `by_id` until it ends.
+    in_transaction: BTreeSet<u64>,
 }
 
 /// What only a client that drains keeps track of.
@@ -62,7 +64,11 @@ impl<L: Registered> Registry<L> {
             recheck: RecheckSignal::default(),
             lines: Lines::default(),
             wakeups: Arc::default(),
-            leases: Mutex::new(Leases { by_id: BTreeMap::new(), by_hash: BTreeSet::new() }),
+            leases: Mutex::new(Leases {
+                by_id: BTreeMap::new(),
+                by_hash: BTreeSet::new(),
+                in_transaction: BTreeSet::new(),
+            }),
             drain: Mutex::new(Drain { leases_by_holder: HashMap::new(), next_lease: 0, closers_leases: Vec::new() }),
             work_ended: Notify::new(),
             left_locks: Arc::new(left_locks),
@@ -93,9 +99,35 @@ impl<L: Registered> Registry<L> {
         for text in lease.key_and_token() {
             leases.by_hash.remove(&(hash(text), lease.id()));
         }
-        leases.by_id.remove(&lease.id());
+        if !leases.in_transaction.contains(&lease.id()) {
+            leases.by_id.remove(&lease.id());
+        }
         drop(leases);
         self.work_ended.notify_waiters();
+    }
+
+    /// Makes a lease count as work in progress even after its release.
+    pub(super) fn begin_transaction(&self, lease: &L) {
+        self.leases.locked().in_transaction.insert(lease.id());
+    }
+
+    pub(super) fn end_transaction(&self, lease: &L) {
+        let mut leases = self.leases.locked();
+        leases.in_transaction.remove(&lease.id());
+        let is_releasing = leases.by_hash.contains(&(hash(lease.key_and_token()[0]), lease.id()));
+        drop(leases);
+        if !is_releasing {
+            self.unregister(lease);
+        }
+    }
+
+    pub(super) fn is_in_transaction(&self, lease: &L) -> bool {
+        self.leases.locked().in_transaction.contains(&lease.id())
+    }
+
+    pub(super) fn leases_in_transaction(&self) -> Vec<Arc<L>> {
+        let leases = self.leases.locked();
+        leases.in_transaction.iter().filter_map(|id| leases.by_id.get(id)?.upgrade()).collect()
     }
 
     /// Returns the latest `count` leases that have this key or token.

@@ -39,6 +39,7 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
         if export.mode == Mode::Exclusive && !export.lock_delay.is_zero() {
             lock_delay::record(lease.first_lock(), export.lock_delay, Wait::Forever, None).await?;
         }
+        lease.forbid_early_release();
         Ok(lease)
     };
     handle.run(&name, adopt).await

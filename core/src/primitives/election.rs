@@ -73,7 +73,7 @@ impl Election {
         lock.refuse_reentry()?;
         let started = Instant::now();
         let first_new_lease = lock.handle.existing_state().map_or(0, |client| client.next_lease_id());
-        let mut lease = lock.acquire().await?;
+        let mut lease = lock.acquire().await.inspect(Lease::forbid_early_release)?;
         if delay.is_zero() {
             return Ok(lease);
         }
@@ -92,7 +92,7 @@ impl Election {
                 Err(error) if error.kind() == ErrorKind::Lost => drop(lease),
                 recorded => return recorded.map(|()| lease),
             }
-            lease = lock.clone().wait(remaining_wait()).acquire().await?;
+            lease = lock.clone().wait(remaining_wait()).acquire().await.inspect(Lease::forbid_early_release)?;
         }
     }
 

@@ -260,6 +260,7 @@ impl Lock {
             runtime::unless_dying().await;
             return Err(named(client.refusal()));
         }
+        client.refuse_reentry_in_transaction(&settings.caller, &locks)?;
         let since = since.unwrap_or_else(|| self.handle.interrupt_mark(&client));
         // A span calls the subscriber, which must not run on the executor.
         let span = match executor::in_task() {

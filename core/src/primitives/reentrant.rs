@@ -44,9 +44,11 @@ fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Res
     let mut deadlock = None;
     for (index, level) in levels.enumerate() {
         // A forked child has its own `ClientState`, so this also skips the leases of its parent.
-        let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.locks()[0].client, client)) else {
+        let Some(level) = level.filter(|level| Arc::ptr_eq(&level.locks()[0].client, client)) else { continue };
+        if !level.is_open() {
+            level.locks().iter().try_for_each(|lock| lock.refuse_reentry_in_transaction(&wanted))?;
             continue;
-        };
+        }
         let ended = level.locks().iter().find(|held| !held.held());
         match (coverage(level.locks(), &wanted), ended) {
             (Coverage::Complete, None) => return Ok(Some(index)),

@@ -10,6 +10,7 @@
 mod block;
 mod claim;
 mod dialect;
+pub(crate) mod early_release;
 pub mod mysql;
 mod parameters;
 mod rows;

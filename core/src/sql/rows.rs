@@ -17,6 +17,7 @@ pub(super) const MIN_RETENTION: Duration = MAX_TTL.saturating_mul(2);
 
 /// Returns the IDs of the lease's rows. They are sorted, so that overlapping multi-locks cannot deadlock.
 pub(super) fn ids(lease: &Lease) -> Result<Vec<String>> {
+    lease.ensure_not_released_early()?;
     let invalid = |reason| Err(Error::invalid("lease", format_args!("{:?}", lease.name()), reason));
     match lease.first_lock().keys().mode {
         Mode::Exclusive | Mode::Write => {}

@@ -41,7 +41,9 @@ impl ClientState {
             drain.next_lease = lock.id + 1;
         }
         let leases = caller.ids.iter().chain(&thread).filter_map(|id| drain.leases_by_holder.get(id)).flatten();
-        leases.filter_map(Weak::upgrade).any(|lock| lock.id < caller.first_new_lease && lock.held())
+        leases
+            .filter_map(Weak::upgrade)
+            .any(|lock| lock.id < caller.first_new_lease && (lock.held() || lock.is_in_transaction()))
     }
 
     /// Adds an ID to a lease that the drain may have indexed without it.

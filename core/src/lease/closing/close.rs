@@ -71,7 +71,9 @@ impl ClientState {
         let of_thread = self.leases_where(|lock| lock.owner.is(caller));
         let own = own.iter().copied().filter(|lock| Arc::ptr_eq(&lock.client, &self));
         own.clone().chain(&of_thread).for_each(|lock| _ = lock.handle(Event::Use));
-        let delays_drain = |lock: &&Arc<HeldLock>| !lock.released() && !self.leases_with(lock.token(), 1).is_empty();
+        let delays_drain = |lock: &&Arc<HeldLock>| {
+            lock.is_in_transaction() || !lock.released() && !self.leases_with(lock.token(), 1).is_empty()
+        };
         let frozen = own.chain(of_thread.iter().filter(|_| is_interrupted)).filter(delays_drain);
         let frozen: Vec<_> = frozen.map(|lock| lock.id).collect();
         if !frozen.is_empty() {
@@ -112,6 +114,8 @@ impl ClientState {
 
     /// Sends these releases, waits for the requests in flight, and closes the connections unless a lock still needs them.
     pub(super) async fn release_and_disconnect(&self, ended: Vec<Arc<HeldLock>>, left: Vec<ExitRelease>) {
+        // Only a drain waits for a transaction that needs its lock no longer.
+        self.leases_in_transaction().iter().for_each(|lock| self.end_transaction(lock));
         // The guard keeps a concurrent `close` from cutting off these releases.
         let guard = self.track_acquire();
         join(self.release_all(ended), join_all(left.into_iter().map(|it| it.send(self, ShutdownCause::Exit)))).await;

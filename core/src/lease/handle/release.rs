@@ -25,6 +25,7 @@ impl Lease {
     /// Dropping the future does not stop the release.
     pub async fn release(&self) -> Result<bool> {
         self.check_process()?;
+        self.wait_for_early_release().await;
         match self.exit_level(false) {
             Exit::Last => {}
             Exit::Repeated => return Ok(false),
@@ -46,7 +47,7 @@ impl Lease {
     }
 
     /// Returns each lock, and whether its release is due. All of them stop being held before any reply can report a loss.
-    fn end_work(&self) -> impl Iterator<Item = (&Arc<HeldLock>, bool)> {
+    pub(super) fn end_work(&self) -> impl Iterator<Item = (&Arc<HeldLock>, bool)> {
         let due: SmallVec<[bool; 8]> = self.locks().map(|lock| lock.must_release_after(Event::Release)).collect();
         self.locks().zip(due)
     }

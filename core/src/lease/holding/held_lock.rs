@@ -11,7 +11,7 @@ use crate::options::{HolderId, HolderIds, LockSettings};
 use crate::quorum::per_server::PerServer;
 use crate::runtime::wait_group::{WaitGroup, WaitGuard};
 use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread, sync::Locked, sys};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use std::{future::poll_fn, pin::pin, task::Poll};
@@ -42,6 +42,10 @@ pub(crate) struct HeldLock {
     pub(in crate::lease) callback: Callback,
     /// What became of the latest fenced transaction, for the lease's errors.
     pub last_transaction: Mutex<Option<TransactionOutcome>>,
+    /// Whether the lease is that of a job or an election, or may have been before its adoption.
+    pub(in crate::lease) forbids_early_release: AtomicBool,
+    /// Set in a lease's first lock once it is released after a claim. It counts the releases that have no result yet.
+    pub(in crate::lease) early_releases: OnceLock<WaitGroup>,
 }
 
 /// The state machine, and the records that none of its decisions depends on.
@@ -116,6 +120,8 @@ impl HeldLock {
             quorum,
             callback: Callback::default(),
             last_transaction: Mutex::default(),
+            forbids_early_release: AtomicBool::new(false),
+            early_releases: OnceLock::new(),
         });
         if let Some((replies, writing)) = pending {
             let lock = lock.clone();

@@ -174,6 +174,7 @@ impl RunOnce {
             counted?;
         }
         lease.handle(Event::ApplyLockDelay);
+        lease.forbid_early_release();
         lease.first_lock().record_release_at(&self.keys.ended_run);
         Ok(Begun::Ours(lease))
     }

@@ -150,6 +150,7 @@ impl Start<'_> {
             lease = self.acquire() => lease?,
             blocked = self.watch_holder(), if self.policy.overlap == Overlap::Skip => return Ok(Err(blocked)),
         };
+        lease.forbid_early_release();
         match self.start_under(&lease, prepare).await {
             Ok(Ok(run)) => Ok(Ok((run, lease))),
             Ok(Err(blocked)) => {
