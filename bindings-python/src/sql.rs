@@ -3,7 +3,7 @@
 use crate::lease::Lease;
 use crate::{convert, errors};
 use pyo3::prelude::*;
-use quorlock::sql;
+use quorlock::{bridge, sql};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Adds this file's items to the module.
@@ -16,7 +16,9 @@ pub fn register(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(create_table_statement, module)?)?;
     module.add_function(wrap_pyfunction!(prune_statement, module)?)?;
     module.add_function(wrap_pyfunction!(record_transaction_outcome, module)?)?;
+    module.add_function(wrap_pyfunction!(check_release_after_claim, module)?)?;
     module.add_class::<Claim>()?;
+    module.add_class::<OpenTransaction>()?;
     module.add_class::<SqlBlock>()
 }
 
@@ -78,6 +80,29 @@ impl Claim {
         let result = self.core().finish(&lease.core());
         result.map_err(|error| errors::to_python(py, error))
     }
+
+    fn finish_and_release(&self, py: Python<'_>, lease: &Lease) -> PyResult<OpenTransaction> {
+        let result = bridge::release_after_claim(&self.core(), &lease.core());
+        result.map(|open| OpenTransaction(Some(open).into())).map_err(|error| errors::to_python(py, error))
+    }
+}
+
+/// See `quorlock::bridge::OpenTransaction`.
+#[pyclass(frozen, module = "quorlock._quorlock")]
+pub struct OpenTransaction(Mutex<Option<bridge::OpenTransaction>>);
+
+#[pymethods]
+impl OpenTransaction {
+    fn end(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+    }
+}
+
+/// See `quorlock::bridge::check_release_after_claim`.
+#[pyfunction]
+fn check_release_after_claim(py: Python<'_>, lease: &Lease, dialect: &str, is_new: bool) -> PyResult<()> {
+    let check = |dialect| bridge::check_release_after_claim(&lease.core(), dialect, is_new);
+    dialect.parse().and_then(check).map_err(|error| errors::to_python(py, error))
 }
 
 /// See `quorlock::sql::Block`.

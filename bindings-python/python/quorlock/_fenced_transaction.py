@@ -6,7 +6,7 @@ from typing import Generic, Literal, TypeVar
 
 from . import _quorlock
 from ._base import BaseLease, Duration
-from ._errors import ConflictError, InvalidArgumentError, QuorlockError
+from ._errors import ConflictError, InvalidArgumentError, QuorlockError, excerpt
 from ._sql_adapters import IN_TRANSACTION, Adapter, Executor, complete, error_code, noting_failed_rollback, refuse
 from ._sql_block import SqlBlock, report
 from ._sql_detection import adapt, executor
@@ -20,14 +20,23 @@ _open_transactions: dict[int, AsyncExitStack] = {}
 class _Claim:
     """The validated arguments of a claim."""
 
-    def __init__(self, db: Executor, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None) -> None:
+    def __init__(self, db: Executor, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None, releases: bool = False) -> None:
         if not isinstance(lease, BaseLease):
             raise InvalidArgumentError(f"lease = {type(lease).__name__}: must be a Lease or an AsyncLease")
-        self._db, self.lease, self._timeouts = db, lease._native, (wait, idle_timeout)
+        if not isinstance(releases, bool | None):
+            raise InvalidArgumentError(f"release_after_claim = {excerpt(releases)}: must be True or False")
+        self._db, self.lease, self._timeouts, self._releases = db, lease._native, (wait, idle_timeout), releases
+        self._open: _quorlock.OpenTransaction | None = None
         self._prepare(True, None)  # Fails for invalid arguments before anything is sent.
         db.before_claim()
 
+    def end_transaction(self) -> None:
+        if self._open is not None:
+            self._open.end()
+
     def _prepare(self, first_statement: bool, block: _quorlock.SqlBlock | None) -> _quorlock.Claim:
+        if self._releases:
+            _quorlock.check_release_after_claim(self.lease, self._db.dialect, first_statement)
         return _quorlock.Claim(self.lease, self._db.dialect, first_statement, *self._timeouts, self._db.placeholders, block)
 
     async def run(self, first_statement: bool = False, block: _quorlock.SqlBlock | None = None) -> _quorlock.SqlBlock | None:
@@ -42,7 +51,10 @@ class _Claim:
                     unexpected = unexpected or error
         if unexpected is not None:
             raise unexpected
-        claim.finish(self.lease)
+        if self._releases:
+            self._open = claim.finish_and_release(self.lease)
+        else:
+            claim.finish(self.lease)
         self._db.after_claim()
         return claim.block()
 
@@ -51,6 +63,7 @@ async def _begin_fenced(adapter: Adapter, claim: _Claim) -> SqlBlock:
     attempts = 1
     while True:
         stack, is_new = AsyncExitStack(), False
+        stack.callback(claim.end_transaction)
         try:
             is_new = await _begin(adapter, stack)
             checks = await claim.run(is_new, _quorlock.SqlBlock(adapter.dialect, adapter.depth(), adapter.commits))
@@ -83,8 +96,8 @@ class FencedTransaction(Generic[_Db]):
     It is unknown while the block runs, after a commit without a reply, and if an outer transaction has yet to commit the block.
     """
 
-    def __init__(self, db: _Db, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None) -> None:
-        self._db, self._arguments, self._entered = db, (lease, wait, idle_timeout), False
+    def __init__(self, db: _Db, lease: BaseLease, wait: Duration | None, idle_timeout: Duration | None, release_after_claim: bool = False) -> None:
+        self._db, self._arguments, self._entered = db, (lease, wait, idle_timeout, release_after_claim), False
 
     async def _enter(self, is_async: bool) -> _Db:
         if self._entered:
@@ -121,7 +134,9 @@ class FencedTransaction(Generic[_Db]):
         self._report(self._block.outcome, error)
 
 
-def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None) -> FencedTransaction[_Db]:
+def fenced_transaction(
+    db: _Db, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None, release_after_claim: bool = False
+) -> FencedTransaction[_Db]:
     """Run a block in a transaction that excludes the lock's other holders, even if the lease expires meanwhile.
 
         with client.lock("orders/42") as lease, fenced_transaction(db, lease):
@@ -142,6 +157,10 @@ def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = Non
         wait: Timeout in seconds for an earlier transaction to end. Defaults to the connection's lock timeout, or to 10 s if PostgreSQL
             has none.
         idle_timeout: Makes PostgreSQL close the connection if this transaction is idle for this many seconds.
+        release_after_claim: Releases the lease before the block runs, so that a hot lock's handoff overlaps the transaction. Only the
+            fence row then keeps the next holder out, so **every user of the lock must claim**, on the same primary. Work after the
+            commit is unprotected, and `max_hold` no longer applies. It is invalid on SQLite, in an open transaction, and for any lease
+            but that of a lock or multi-lock without nested levels.
 
     Raises:
         StaleFenceError: A newer holder has committed a transaction. Its token is in `current_fence`.
@@ -153,7 +172,7 @@ def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = Non
         InvalidArgumentError: The lease is shared or has a TTL above 24 h, `db` is in a transaction or cannot begin one, or an
             argument is invalid. It is also raised after a block in which the transaction ended. What was committed stays committed.
     """
-    return FencedTransaction(db, lease, wait, idle_timeout)
+    return FencedTransaction(db, lease, wait, idle_timeout, release_after_claim)
 
 
 def claim_fence(
