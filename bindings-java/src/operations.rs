@@ -50,6 +50,8 @@ pub fn invoke(mut args: Args) -> Result<Value> {
         "claim.succeeded" => sql::claim_succeeded(args)?.into(),
         "claim.failed" => sql::claim_failed(args)?.into(),
         "claim.finish" => sql::finish_claim(args)?.into(),
+        "claim.checkRelease" => sql::check_release_after_claim(args)?.into(),
+        "claim.finishAndRelease" => sql::release_after_claim(args)?,
         "block.describe" => sql::describe_block(args)?,
         "block.failed" => sql::block_failed(args)?,
         _ => return Err(mismatch("operation")),

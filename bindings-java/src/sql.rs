@@ -4,8 +4,8 @@ use crate::args::Args;
 use crate::handles::{self, locked};
 use crate::lease::{self, Held};
 use crate::value::{Value, list};
-use quorlock::Result;
 use quorlock::sql::{self, Block, Claim, ClaimOptions, Dialect, Placeholders, mysql};
+use quorlock::{Result, bridge};
 use std::sync::Mutex;
 
 fn dialect(args: &mut Args) -> Result<Dialect> {
@@ -58,6 +58,16 @@ pub fn claim_failed(args: &mut Args) -> Result<bool> {
 
 pub fn finish_claim(args: &mut Args) -> Result<()> {
     with_claim(args, |claim, args| claim.finish(&*lease::get(args)?))
+}
+
+/// Java's callers have begun the transaction themselves.
+pub fn check_release_after_claim(args: &mut Args) -> Result<()> {
+    bridge::check_release_after_claim(&*lease::get(args)?, dialect(args)?, true)
+}
+
+/// Returns a handle to free at the end of the transaction.
+pub fn release_after_claim(args: &mut Args) -> Result<Value> {
+    with_claim(args, |claim, args| bridge::release_after_claim(claim, &*lease::get(args)?)).map(handles::insert)
 }
 
 /// Returns the constants of a transaction that Java begins itself.

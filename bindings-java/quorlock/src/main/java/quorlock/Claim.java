@@ -26,8 +26,18 @@ final class Claim {
         return new Claim(database, lease, waitTime, idleTimeout, !database.isAlwaysInTransaction(), true);
     }
 
+    /** Fails unless the lease may be released after a claim in this database. */
+    static void checkRelease(Database database, Lease lease) {
+        Native.call("claim.checkRelease", lease.handle, database.dialect);
+    }
+
     /** Returns only if the transaction is fenced. */
     void run() throws SQLException {
+        run(false);
+    }
+
+    /** If it also {@code releases} the lease, it returns a handle to free at the end of the transaction, for which a drain waits. */
+    @Nullable Handle run(boolean releases) throws SQLException {
         try {
             SQLException unexpected = null;
             while (true) {
@@ -47,8 +57,9 @@ final class Claim {
             if (unexpected != null) {
                 throw unexpected;
             }
-            Native.call("claim.finish", claim, lease.handle);
+            Fields result = Native.call(releases ? "claim.finishAndRelease" : "claim.finish", claim, lease.handle);
             lease.mustOutlastCommit = false;
+            return releases ? new Handle(result.id(), null) : null;
         } finally {
             claim.free();
         }

@@ -16,6 +16,8 @@ public final class FencedTransaction {
     private final Lease lease;
     private @Nullable Duration waitTime;
     private @Nullable Duration idleTimeout;
+    private boolean releaseAfterClaim;
+    private @Nullable Handle openTransaction;
     private @Nullable TransactionOutcome outcome;
 
     FencedTransaction(Database.Source source, Lease lease) {
@@ -36,6 +38,18 @@ public final class FencedTransaction {
     }
 
     /**
+     * Releases the lease before the body runs, so that a hot lock's handoff overlaps the transaction. It is off by default.
+     *
+     * <p>Only the fence row then keeps the next holder out, so <b>every user of the lock must claim</b>, on the same primary. Work after
+     * the commit is unprotected, and {@code maxHold} no longer applies. It is invalid on SQLite, and for any lease but that of a lock or
+     * multi-lock without nested levels.
+     */
+    public FencedTransaction releaseAfterClaim(boolean releaseAfterClaim) {
+        this.releaseAfterClaim = releaseAfterClaim;
+        return this;
+    }
+
+    /**
      * Begins a transaction, claims, runs {@code body} once, commits, and returns the body's value. It rolls back after any error.
      *
      * <p>The commit is safe even if the lease expires after the claim. The errors of the claim are those of {@link Sql#claimFence}, but
@@ -52,7 +66,11 @@ public final class FencedTransaction {
         try {
             return source.<T, E>use(database -> transact(database, body));
         } finally {
-            Sql.recordOutcome(lease, outcome);
+            if (openTransaction != null) {
+                openTransaction.free();
+                openTransaction = null;
+            }
+            Sql.record(lease, outcome);
         }
     }
 
@@ -70,6 +88,9 @@ public final class FencedTransaction {
             throws SQLException, E {
         Connection connection = database.connection;
         SqlBlock block = SqlBlock.of(database.dialect);
+        if (releaseAfterClaim) {
+            Claim.checkRelease(database, lease);
+        }
         database.refuseOpenTransaction();
         Claim claim = Claim.forBlock(database, lease, waitTime, idleTimeout);
         boolean autoCommit = connection.getAutoCommit();
@@ -93,7 +114,7 @@ public final class FencedTransaction {
     private void claim(Database database, Claim first, SqlBlock block) throws SQLException {
         for (int attempts = 1; ; attempts++) {
             try {
-                (attempts == 1 ? first : Claim.forBlock(database, lease, waitTime, idleTimeout)).run();
+                openTransaction = (attempts == 1 ? first : Claim.forBlock(database, lease, waitTime, idleTimeout)).run(releaseAfterClaim);
                 return;
             } catch (ConflictException conflict) {
                 if (attempts == block.maxClaimAttempts()) {

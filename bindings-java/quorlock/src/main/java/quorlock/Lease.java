@@ -29,6 +29,9 @@ public final class Lease implements AutoCloseable {
     /** Whether only this lease keeps other writers out, so that its release must follow the commit of its work. */
     volatile boolean mustOutlastCommit;
 
+    /** The transaction of {@link Sql#claimFenceAndRelease}. */
+    volatile @Nullable Handle openTransaction;
+
     /** What the library keeps while the lease is open. It must not refer to the lease, which could then never be collected. */
     private static final class Registration {
         private final long id;

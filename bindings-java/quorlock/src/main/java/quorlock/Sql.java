@@ -55,8 +55,28 @@ public final class Sql {
         Claim.inOpenTransaction(database, Errors.notNull("lease", lease), waitTime, idleTimeout).run();
     }
 
+    /**
+     * Like {@link #claimFence(Connection, Lease, Duration, Duration)}, with {@link FencedTransaction#releaseAfterClaim}. It is for a
+     * framework that has just begun the transaction. No savepoint may precede the claim, because a rollback to it would unlock the row.
+     * Call {@link #recordOutcome} when the transaction has ended: a drain waits until then.
+     */
+    public static void claimFenceAndRelease(Connection connection, Lease lease, @Nullable Duration waitTime, @Nullable Duration idleTimeout)
+            throws SQLException {
+        Database database = new Database(Errors.notNull("connection", connection), false);
+        Claim.checkRelease(database, Errors.notNull("lease", lease));
+        lease.openTransaction = Claim.inOpenTransaction(database, lease, waitTime, idleTimeout).run(true);
+    }
+
     /** Records what became of a transaction under {@code lease} that you have ended yourself, for the lease's later errors. */
     public static void recordOutcome(Lease lease, TransactionOutcome outcome) {
+        record(lease, outcome);
+        Handle transaction = lease.openTransaction;
+        if (transaction != null) {
+            transaction.free();
+        }
+    }
+
+    static void record(Lease lease, TransactionOutcome outcome) {
         String name = Errors.notNull("outcome", outcome).name().toLowerCase(Locale.ROOT).replace('_', ' ');
         Native.call("sql.recordOutcome", Errors.notNull("lease", lease).handle, name);
         lease.mustOutlastCommit = false;

@@ -1,6 +1,7 @@
 package quorlock.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -14,10 +15,14 @@ import java.sql.Statement;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
@@ -29,6 +34,7 @@ import org.junit.jupiter.params.ParameterizedClass;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import quorlock.Client;
+import quorlock.ClosedException;
 import quorlock.ConflictException;
 import quorlock.FencedTransaction;
 import quorlock.InvalidArgumentException;
@@ -132,6 +138,36 @@ class FencedTransactionTest {
         assertEquals(Optional.of(TransactionOutcome.ROLLED_BACK), transaction.outcome());
         assertEquals(9, stock(other));
         assertEquals(autoCommit, db.getAutoCommit());
+    }
+
+    @Test
+    void releaseAfterClaimFreesTheLockWhileTheRowAndADrainWaitForTheCommit() throws Exception {
+        if (driver.equals("sqlite")) {
+            assertReleaseIsRefused(lease, "SQLite");
+            return;
+        }
+        try (Lease nested = client.lock("stock").within(lease).acquire()) {
+            assertReleaseIsRefused(nested, "nested");
+        }
+        CompletableFuture<Void> drain = Sql.fencedTransaction(db, lease).releaseAfterClaim(true).call(connection -> {
+            assertThrows(ClosedException.class, () -> Sql.fencedTransaction(other, lease).run(it -> {}));
+            try (Lease next = client.lock("stock").acquire()) {
+                assertThrows(LockBusyException.class, () -> Sql.fencedTransaction(other, next).waitTime(Duration.ofMillis(50)).run(it -> {}));
+            }
+            CompletableFuture<Void> closing = client.closeAsync(Duration.ofHours(1));
+            assertThrows(TimeoutException.class, () -> closing.get(200, TimeUnit.MILLISECONDS));
+            decrement(connection);
+            return List.of(closing);
+        }).get(0);
+        drain.get();
+        assertFalse(lease.release());
+        assertEquals(9, stock(other));
+    }
+
+    private void assertReleaseIsRefused(Lease held, String reason) {
+        FencedTransaction transaction = Sql.fencedTransaction(db, held).releaseAfterClaim(true);
+        String message = assertThrows(InvalidArgumentException.class, () -> transaction.run(FencedTransactionTest::decrement)).getMessage();
+        assertTrue(message.startsWith("releaseAfterClaim = true") && message.contains(reason) && held.held(), message);
     }
 
     @Test
