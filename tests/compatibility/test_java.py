@@ -1,11 +1,13 @@
-"""The Java API of all published jars: source and binary compatibility, as japicmp reports it."""
+"""The Java API of all published jars: source and binary compatibility, as japicmp reports it, and the components of records."""
 
 import functools
+import re
 from xml.etree import ElementTree
+from zipfile import ZipFile
 
 import pytest
 
-from .releases import RELEASES, ROOT, assert_compatible, assert_reported, copy, edit, extract, run
+from .releases import RELEASES, ROOT, assert_compatible, assert_reported, compare, copy, edit, extract, run
 
 pytestmark = pytest.mark.slow
 
@@ -34,11 +36,23 @@ def incompatible_changes(element, path=""):
         yield from incompatible_changes(child, path)
 
 
+def records(jar_list):
+    """Returns the components of each public record. A record pattern lists them all, but japicmp accepts a new one."""
+    classes = []
+    for path in jar_list.split(";"):
+        with ZipFile(path) as jar:
+            classes += [f"jar:file:{path}!/{name}" for name in jar.namelist() if name.endswith(".class")]
+    listing = run("javap", "-private", *classes).stdout
+    found = re.findall(r"^public final class (\S+) extends java\.lang\.Record(.*?)^}", listing, re.MULTILINE | re.DOTALL)
+    return {name: ", ".join(re.findall(r"private final (.+);", body)) for name, body in found}
+
+
 def breaks(old_jars, tree):
+    new_jars = jars(tree)
     report = tree / "japicmp.xml"
     # The missing classes are those of Spring and ShedLock.
-    run(*JAPICMP, "--old", old_jars, "--new", jars(tree), "--ignore-missing-classes", "--xml-file", report)
-    return list(incompatible_changes(ElementTree.parse(report).getroot()))
+    run(*JAPICMP, "--old", old_jars, "--new", new_jars, "--ignore-missing-classes", "--xml-file", report)
+    return [*incompatible_changes(ElementTree.parse(report).getroot()), *compare(records(old_jars), records(new_jars))]
 
 
 @pytest.mark.parametrize("release", RELEASES[: RELEASES.index(FIRST_WITH_JAVA) + 1])
@@ -56,6 +70,10 @@ def test_breaks_are_reported(released_jars, tmp_path):
         ("public List<String> addresses()", "public List<?> addresses()"),
         ("prometheus(Map<String, String> labels)", "prometheus(Map<String, String> labels) throws java.io.IOException"),
     )
+    edit(
+        modules / "quorlock/src/main/java/quorlock/RunOnce.java",
+        ("Started(Lease lease) implements Begun {}", "Started(Lease lease, int more) implements Begun { public Started(Lease l) { this(l, 0); } }"),
+    )
     assert_reported(
         breaks(released_jars(FIRST_WITH_JAVA), tmp_path),
         "quorlock.shedlock.QuorlockLockProvider: CLASS_REMOVED",
@@ -63,4 +81,5 @@ def test_breaks_are_reported(released_jars, tmp_path):
         "quorlock.Client jobRecordAsync: METHOD_REMOVED",
         "quorlock.Client addresses: METHOD_RETURN_TYPE_GENERICS_CHANGED",
         "quorlock.Client prometheus: METHOD_NOW_THROWS_CHECKED_EXCEPTION",
+        "quorlock.RunOnce$Started changed from `quorlock.Lease lease` to",
     )

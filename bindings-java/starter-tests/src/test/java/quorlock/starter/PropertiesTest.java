@@ -11,6 +11,7 @@ import java.lang.reflect.Method;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
@@ -24,6 +25,7 @@ import org.springframework.integration.support.locks.LockRegistry;
 import quorlock.Client;
 import quorlock.ClientBuilder;
 import quorlock.spring.boot.QuorlockMetrics;
+import quorlock.spring.boot.QuorlockProperties;
 import quorlock.spring.boot.WithLock;
 import quorlock.testbed.Testbed;
 
@@ -57,8 +59,16 @@ class PropertiesTest {
                 }));
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.ttl=0s"), "ttl = 0");
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.drain=-1s"), "quorlock.drain");
-        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.loaded-entities=reject"), "quorlock.fence.loaded-entities");
         Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.waitTime=5"), "quorlock.fence.wait-time = \"5\"");
+    }
+
+    @Test
+    void aMistakeInLoadedEntitiesDoesNotSelectTheDefault() {
+        Contexts.inMemory().withPropertyValues("quorlock.fence.loadedEntities=REFUSE", "quorlock.fence.wait-time=5s")
+                .run(context -> assertEquals(Duration.ofSeconds(5), context.getBean(QuorlockProperties.class).fence().waitTime()));
+        for (String property : List.of("quorlock.fence.loaded-entities=reject", "quorlock.fence.loaded-entities=", "quorlock.fence.loaded-entity=refuse")) {
+            Contexts.assertFails(Contexts.inMemory().withPropertyValues(property), property.substring(0, property.indexOf('=')));
+        }
     }
 
     @Test
@@ -70,6 +80,7 @@ class PropertiesTest {
         }
         Contexts.assertContains(metadata, "How long holders may take");
         Contexts.assertContains(metadata, "quorlock.fence.loaded-entities");
+        Contexts.assertContains(metadata, "Prefer refuse");
         for (Method option : ClientBuilder.class.getMethods()) {
             if (option.getReturnType() == ClientBuilder.class && !option.getName().equals("credentials")) {
                 Contexts.assertContains(metadata, "quorlock." + option.getName().replaceAll("[A-Z]", "-$0").toLowerCase(Locale.ROOT));

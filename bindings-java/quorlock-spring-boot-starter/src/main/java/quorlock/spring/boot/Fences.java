@@ -23,10 +23,12 @@ import quorlock.Sql;
 final class Fences {
     private final BeanFactory beans;
     private final QuorlockProperties.Fence options;
+    private final boolean mayRefresh;
 
-    Fences(BeanFactory beans, QuorlockProperties.Fence options) {
+    Fences(BeanFactory beans) {
         this.beans = beans;
-        this.options = options;
+        options = beans.getBean(QuorlockProperties.class).fence();
+        mayRefresh = beans.getBean(EntityProperties.class).loadedEntities() == QuorlockProperties.LoadedEntities.REFRESH;
     }
 
     void claim(LockedCall call, LockedTransaction transaction, @Nullable Object[] arguments) {
@@ -35,7 +37,6 @@ final class Fences {
             // A second claim is still sent, because a rollback to a savepoint may have undone the first.
             boolean isFirst = !transaction.beforeClaim(call, database);
             List<Entities> outdated = isFirst ? Entities.inTransaction() : List.of();
-            boolean mayRefresh = options.loadedEntities() != QuorlockProperties.LoadedEntities.REFUSE;
             outdated.forEach(entities -> entities.check(call.method, arguments, mayRefresh));
             Connection connection = DataSourceUtils.getConnection(database);
             try {

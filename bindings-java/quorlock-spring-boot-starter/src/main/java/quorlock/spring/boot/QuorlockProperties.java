@@ -4,7 +4,6 @@ import java.time.Duration;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
-import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 import quorlock.InvalidArgumentException;
 
@@ -66,21 +65,10 @@ public record QuorlockProperties(
      * @param createTable Whether to create the table quorlock_fences at start-up, in the primary DataSource.
      * @param waitTime How long a claim waits for an earlier holder's transaction. Defaults to the database's lock timeout, or 10s.
      * @param idleTimeout Idle time after which PostgreSQL ends a fenced transaction, as that of a frozen instance. Defaults to no limit.
-     * @param loadedEntities What a claim does with the Hibernate entities that were loaded before it. Prefer refuse.
      */
-    public record Fence(
-            boolean createTable, @Nullable Duration waitTime, @Nullable Duration idleTimeout, @DefaultValue("refresh") LoadedEntities loadedEntities) {
-        /** Sets all options. */
-        @ConstructorBinding
-        public Fence {}
+    public record Fence(boolean createTable, @Nullable Duration waitTime, @Nullable Duration idleTimeout) {}
 
-        /** Uses {@link LoadedEntities#REFRESH}. */
-        public Fence(boolean createTable, @Nullable Duration waitTime, @Nullable Duration idleTimeout) {
-            this(createTable, waitTime, idleTimeout, LoadedEntities.REFRESH);
-        }
-    }
-
-    /** What a claim does with the Hibernate entities that were loaded before it, which may be outdated. */
+    /** The values of {@code quorlock.fence.loaded-entities}: what a claim does with the Hibernate entities that were loaded before it. */
     public enum LoadedEntities {
         /** Reads them again. That also updates their {@code @Version}, which then no longer protects the caller's earlier checks. */
         REFRESH,

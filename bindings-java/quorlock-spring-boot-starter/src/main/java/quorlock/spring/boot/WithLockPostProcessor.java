@@ -55,7 +55,7 @@ final class WithLockPostProcessor implements SmartInstantiationAwareBeanPostProc
     WithLockPostProcessor(ConfigurableListableBeanFactory beans) {
         this.beans = beans;
         client = SingletonSupplier.of(() -> beans.getBean(Client.class));
-        fences = SingletonSupplier.of(() -> new Fences(beans, beans.getBean(QuorlockProperties.class).fence()));
+        fences = SingletonSupplier.of(() -> new Fences(beans));
     }
 
     /** After the transaction's proxy exists, and before scheduled methods and listeners are registered with the bean. */
