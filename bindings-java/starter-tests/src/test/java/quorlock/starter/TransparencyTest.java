@@ -8,6 +8,7 @@ import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
+import org.hibernate.Version;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
@@ -152,7 +153,6 @@ abstract class TransparencyTest extends SharedShopTest {
     /** docs/safety.md lists this exception. */
     @Test
     void onlyARefreshCompletesACollectionThatAFetchJoinHasFiltered() {
-        jdbc.update("INSERT INTO item_tags (item_id, tags) VALUES (1, 'due'), (1, 'paid')");
         Supplier<Runnable> read = () -> {
             Item item = entities.createQuery("select i from Item i join fetch i.tags t where t = 'due'", Item.class).getSingleResult();
             return () -> entities.find(Wallet.class, 1L).balance -= 100 * item.tags.size();
@@ -164,13 +164,12 @@ abstract class TransparencyTest extends SharedShopTest {
     @Test
     void onlyARefreshSetsACollectionBackThatALockingQueryHasFetchedOnMySql() {
         Supplier<Runnable> read = () -> {
-            meanwhile("DELETE FROM item_tags");
             assertEquals(1000, balance());
-            meanwhile("INSERT INTO item_tags (item_id, tags) VALUES (1, 'due')");
+            meanwhile("INSERT INTO item_tags (item_id, tags) VALUES (1, 'new')");
             Item item = entities.createQuery("from Item i join fetch i.tags", Item.class).setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult();
             return () -> entities.find(Wallet.class, 1L).balance -= 100 * item.tags.size();
         };
-        assertOnlyARefreshDiffers(read, 900, isMySql ? 1000 : 900);
+        assertOnlyARefreshDiffers(read, fetchesFromTheSnapshot() ? 800 : 700, isMySql ? 800 : 700);
     }
 
     @Test
@@ -182,15 +181,31 @@ abstract class TransparencyTest extends SharedShopTest {
                     .setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult();
             return () -> purchase.wallet.balance -= 100;
         };
-        assertOnlyARefreshDiffers(read, 800, 800);
+        int balance = fetchesFromTheSnapshot() ? 900 : 800;
+        assertOnlyARefreshDiffers(read, balance, balance);
+    }
+
+    /**
+     * Hibernate 7 sends MySQL {@code FOR UPDATE OF} the root table, so a locking query reads the joined tables from the snapshot, and loses
+     * an update even without quorlock. Hibernate 6 locks all tables, and MariaDB has no {@code OF}.
+     */
+    private boolean fetchesFromTheSnapshot() {
+        return !Version.getVersionString().startsWith("6.") && app.context().getEnvironment().getProperty("spring.datasource.url").startsWith("jdbc:mysql");
     }
 
     private void assertOnlyARefreshDiffers(Supplier<Runnable> read, int plainBalance, int refreshedBalance) {
         String rest = " BASIC, 1000 GOLD, nobody";
-        assertEquals("committed: " + plainBalance + rest, result(Shape.BETWEEN, this::inTransaction, read), "plain");
-        assertEquals("committed: " + plainBalance + rest, result(Shape.AROUND_BOTH, refusing::fenced, read), "refuse");
-        assertEquals("refused", result(Shape.BETWEEN, refusing::fenced, read));
-        assertEquals("committed: " + refreshedBalance + rest, result(Shape.BETWEEN, refreshing::fenced, read), "refresh");
+        assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.BETWEEN, this::inTransaction, read), "plain");
+        assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.AROUND_BOTH, refusing::fenced, read), "refuse");
+        assertEquals("refused", resultWithTags(Shape.BETWEEN, refusing::fenced, read));
+        assertEquals("committed: " + refreshedBalance + rest, resultWithTags(Shape.BETWEEN, refreshing::fenced, read), "refresh");
+    }
+
+    /** The tags are reset before the transaction, because a claim begins MySQL's snapshot. */
+    private String resultWithTags(Shape shape, Consumer<Runnable> method, Supplier<Runnable> read) {
+        jdbc.update("DELETE FROM item_tags");
+        jdbc.update("INSERT INTO item_tags (item_id, tags) VALUES (1, 'due'), (1, 'paid')");
+        return result(shape, method, read);
     }
 
     private String result(Shape shape, Consumer<Runnable> method, Supplier<Runnable> read) {
