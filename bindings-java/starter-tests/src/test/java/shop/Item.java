@@ -22,7 +22,7 @@ public class Item {
     public Size size;
 
     @Convert(converter = AsText.class)
-    public StringBuilder note;
+    public Note note;
 
     @Convert(converter = PriceAsText.class)
     public Price price;
@@ -57,16 +57,24 @@ public class Item {
         public Integer width;
     }
 
-    /** Its values have no {@code equals}, like many that are stored as JSON. */
-    public static class AsText implements AttributeConverter<StringBuilder, String> {
+    /** It has no {@code equals}, like many values that are stored as JSON. Hibernate would compare a serializable one by its bytes. */
+    public static class Note {
+        public String text;
+
+        Note(String text) {
+            this.text = text;
+        }
+    }
+
+    public static class AsText implements AttributeConverter<Note, String> {
         @Override
-        public String convertToDatabaseColumn(StringBuilder note) {
-            return note == null ? null : note.toString();
+        public String convertToDatabaseColumn(Note note) {
+            return note == null ? null : note.text;
         }
 
         @Override
-        public StringBuilder convertToEntityAttribute(String text) {
-            return text == null ? null : new StringBuilder(text);
+        public Note convertToEntityAttribute(String text) {
+            return text == null ? null : new Note(text);
         }
     }
 }

@@ -8,6 +8,7 @@ import jakarta.persistence.LockModeType;
 import java.lang.ref.WeakReference;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
@@ -20,6 +21,7 @@ import org.springframework.transaction.IllegalTransactionStateException;
 import quorlock.ConflictException;
 import quorlock.testbed.Await;
 import shop.Crate;
+import shop.Item;
 import shop.Purchase;
 import shop.Receipt;
 import shop.Sale;
@@ -176,6 +178,27 @@ abstract class EarlierReadsTest extends SharedShopTest {
         });
         Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).address.city = "Rome"), "(address)");
         Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).stops.get(0).city = "Rome"), "(stops)");
+    }
+
+    /** docs/safety.md lists this case. Hibernate takes such a value as changed, and so writes all columns before a query. */
+    @Test
+    void onlyARefusalStopsTheAutomaticFlushOfAConvertedValueWithoutEquals() {
+        BiConsumer<String, Consumer<Runnable>> sellTwo = (note, method) -> {
+            jdbc.update("UPDATE item SET quantity = 100, note = ?", note);
+            atReadCommitted(() -> {
+                Item item = entities.find(Item.class, 1L);
+                onAnotherThread(() -> refusing.fenced(() -> entities.find(Item.class, 1L).quantity--)).join();
+                entities.createQuery("select count(*) from Item").getSingleResult();
+                method.accept(() -> item.quantity--);
+            });
+        };
+        String quantity = "SELECT quantity FROM item WHERE id = 1";
+        sellTwo.accept(null, refreshing::fenced);
+        assertEquals(98, number(quantity), "without such a value");
+        sellTwo.accept("fragile", refreshing::fenced);
+        assertEquals(99, number(quantity), "the other sale is lost");
+        assertThrows(IllegalTransactionStateException.class, () -> sellTwo.accept("fragile", refusing::fenced));
+        assertEquals(99, number(quantity), "only the other sale has committed");
     }
 
     @ParameterizedTest

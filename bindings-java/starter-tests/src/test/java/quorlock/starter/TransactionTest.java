@@ -366,7 +366,7 @@ abstract class TransactionTest {
         });
         assertEquals(99, quantity());
         assertRefused("(note)", () -> caller.executeWithoutResult(status -> {
-            item(1).note.append("!");
+            item(1).note.text += "!";
             work.fenced(() -> {});
         }));
     }
