@@ -29,6 +29,14 @@ final class ClaimInterceptor implements MethodInterceptor {
         if (transaction != null) {
             transaction.add(call, joins);
         }
+        if (call.method.releasesAfterClaim()) {
+            if (joins) {
+                throw new IllegalTransactionStateException(call.method + " has releaseAfterClaim = true, but joins its caller's transaction:"
+                        + " put it on the method that begins the transaction");
+            }
+            // A nested lease would keep the lock. No loss can follow the claim, so the thread needs no interrupt.
+            return runFenced(invocation, call, transaction);
+        }
         AtomicReference<@Nullable Object> result = new AtomicReference<>();
         try {
             call.lock.run(nested -> {

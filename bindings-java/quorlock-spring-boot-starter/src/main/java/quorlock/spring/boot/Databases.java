@@ -18,6 +18,10 @@ final class Databases {
                 && connection.getTransactionIsolation() == Connection.TRANSACTION_REPEATABLE_READ;
     }
 
+    static boolean isPostgreSqlWithSnapshot(Connection connection) throws SQLException {
+        return product(connection).equals("PostgreSQL") && connection.getTransactionIsolation() > Connection.TRANSACTION_READ_COMMITTED;
+    }
+
     private static String product(Connection connection) throws SQLException {
         return connection.getMetaData().getDatabaseProductName();
     }

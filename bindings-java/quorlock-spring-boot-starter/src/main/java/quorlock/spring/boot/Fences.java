@@ -66,9 +66,21 @@ final class Fences {
         if (Databases.isInMemoryH2(connection)) {
             call.method.warnOnce("takes its lock, but is not fenced on an in-memory H2 database: use that only in tests");
             call.lease.ensureHeld();
+        } else if (call.method.releasesAfterClaim()) {
+            checkIsolation(call.method, connection);
+            Sql.claimFenceAndRelease(connection, call.lease, options.waitTime(), options.idleTimeout());
         } else {
             Sql.claimFence(connection, call.lease, options.waitTime(), options.idleTimeout());
         }
+    }
+
+    /** A claim that has waited for a commit would fail there, and only the caller can begin the transaction again. */
+    private static void checkIsolation(LockedMethod method, Connection connection) throws SQLException {
+        if (!method.hasCheckedIsolation && Databases.isPostgreSqlWithSnapshot(connection)) {
+            throw new IllegalTransactionStateException(method + " has releaseAfterClaim = true, which needs READ COMMITTED on PostgreSQL:"
+                    + " at a higher isolation level, most calls would fail with ConflictException under load");
+        }
+        method.hasCheckedIsolation = true;
     }
 
     private DataSource dataSource(LockedMethod method) throws SQLException {

@@ -28,6 +28,9 @@ final class LockedMethod {
     private final @Nullable Duration maxHold;
     private final Set<String> warnings = ConcurrentHashMap.newKeySet();
 
+    /** Whether a call has found that the isolation level suits {@link WithLock#releaseAfterClaim}. Asking costs a round trip. */
+    volatile boolean hasCheckedIsolation;
+
     /** Throws {@link IllegalStateException} if the method cannot be protected, or an attribute is invalid. */
     LockedMethod(Method method, Class<?> beanClass, WithLock annotation, UnaryOperator<String> placeholders) {
         this.annotation = annotation;
@@ -46,6 +49,7 @@ final class LockedMethod {
 
     private static void checkFence(WithLock annotation) {
         Assert.isTrue(annotation.fenced() || annotation.dataSource().isEmpty(), "dataSource has no effect without fenced = true");
+        Assert.isTrue(annotation.fenced() || !annotation.releaseAfterClaim(), "releaseAfterClaim needs fenced = true");
         boolean hasJdbc = ClassUtils.isPresent("org.springframework.jdbc.datasource.DataSourceUtils", WithLock.class.getClassLoader());
         Assert.isTrue(!annotation.fenced() || hasJdbc,
                 "fenced = true needs a SQL database, through spring-boot-starter-jdbc or spring-boot-starter-data-jpa");
@@ -69,6 +73,10 @@ final class LockedMethod {
 
     boolean isFenced() {
         return annotation.fenced();
+    }
+
+    boolean releasesAfterClaim() {
+        return annotation.releaseAfterClaim();
     }
 
     String dataSource() {

@@ -101,10 +101,12 @@ final class LockedTransaction implements TransactionSynchronization {
         fencedNames.clear();
     }
 
-    /** Without a claim, only the lease protects the commit. */
+    /** Without a claim, only the lease protects the commit. A call that releases its lease has claimed before any savepoint. */
     @Override
     public void beforeCommit(boolean readOnly) {
-        calls.values().stream().filter(call -> !fencedNames.containsAll(call.names)).forEach(call -> call.lease.ensureHeld());
+        calls.values().stream()
+                .filter(call -> !fencedNames.containsAll(call.names) && (call.isKeptByTransaction || !call.method.releasesAfterClaim()))
+                .forEach(call -> call.lease.ensureHeld());
         checks.forEach(Runnable::run);
         isCommitting = true;
     }

@@ -52,6 +52,15 @@ public @interface WithLock {
      */
     boolean fenced() default false;
 
+    /**
+     * Releases the lock right after the claim, so that a hot lock's handoff overlaps the transaction. It needs {@link #fenced}, and a method
+     * that begins its own transaction. On PostgreSQL, it needs READ COMMITTED.
+     *
+     * <p>Only the fence row then keeps the next holder out, so <b>every user of the lock must be fenced</b>, on the same primary. Work after
+     * the commit is unprotected, {@link #maxHold} no longer applies, and the method cannot nest another call with the same name.
+     */
+    boolean releaseAfterClaim() default false;
+
     /** The name of the {@code DataSource} bean to fence. It is needed only if several have a transaction on the thread. */
     String dataSource() default "";
 }
