@@ -77,6 +77,16 @@ export interface ClaimOptions {
   idleTimeout?: number | null | undefined
 }
 
+/** The options of {@link fencedTransaction}. */
+export interface FencedTransactionOptions extends ClaimOptions {
+  /**
+   * Releases the lease before `body` runs, so that a hot lock's handoff overlaps the transaction. Only the fence row then keeps the next
+   * holder out, so **every user of the lock must claim**, on the same primary. Work after the commit is unprotected, and `maxHold` no longer
+   * applies. It is invalid on SQLite, and for any lease but that of a lock or multi-lock without nested levels. Default: false.
+   */
+  releaseAfterClaim?: boolean | null | undefined
+}
+
 /** The options of {@link pruneFences}. */
 export interface PruneOptions {
   /** The time since a row's last claim, in ms. At least 2 days. Default: 7 days. */
@@ -130,7 +140,7 @@ export function fencedTransaction<Db extends SqlDatabase, T>(db: Db, lease: Leas
 export function fencedTransaction<Db extends SqlDatabase, T>(
   db: Db,
   lease: Lease,
-  options: ClaimOptions | undefined,
+  options: FencedTransactionOptions | undefined,
   body: (connection: ConnectionOf<Db>) => T,
 ): Promise<Awaited<T>>
 

@@ -10,6 +10,7 @@ const { unguarded } = require('./sql_guard.js')
 /**
  * @typedef {import('./sql_adapters.js').Adapter} Adapter
  * @typedef {import('./sql_adapters.js').Pool} Pool
+ * @typedef {{ end: () => void }} Open
  * @typedef {{ dialect: string, placeholders?: string | undefined }} Syntax
  */
 
@@ -20,12 +21,15 @@ const inUse = new WeakSet()
 
 /**
  * Validates the arguments, and returns a function that runs the claim once. With a `block`, the claim is its transaction's first statement.
- * @type {(syntax: Syntax, lease: unknown, options: unknown, block?: Block) => (db: Pick<Adapter, 'query'>) => Promise<void>}
+ * If that function has released the lease, it resolves to the transaction, which must be ended.
+ * @type {(syntax: Syntax, lease: unknown, options: unknown, block?: Block) => (db: Pick<Adapter, 'query'>) => Promise<Open | undefined>}
  */
 function prepareClaim({ dialect, placeholders }, lease, options, block) {
   const { isLease, nativeOf } = require('./lease.js')
   if (!isLease(lease)) throw invalidSecret('lease', lease, 'must be a lease')
-  const { wait, idleTimeout } = checkOptions(options, { wait: is.number, idleTimeout: is.number })
+  const types = { wait: is.number, idleTimeout: is.number, ...(block && { releaseAfterClaim: is.boolean }) }
+  const { wait, idleTimeout, releaseAfterClaim } = checkOptions(options, types)
+  if (releaseAfterClaim) orThrow(native().checkReleaseAfterClaim(nativeOf(lease), dialect))
   const claim = orThrow(native().sqlClaim(nativeOf(lease), dialect, block !== undefined, wait, idleTimeout, placeholders, block?.checks))
   return async (db) => {
     let unexpected
@@ -38,8 +42,9 @@ function prepareClaim({ dialect, placeholders }, lease, options, block) {
       }
     }
     if (unexpected) throw unexpected
-    orThrow(claim.finish(nativeOf(lease)))
+    const open = orThrow(releaseAfterClaim ? claim.finishAndRelease(nativeOf(lease)) : claim.finish(nativeOf(lease)))
     if (block) block.checks = claim.block()
+    return open
   }
 }
 
@@ -88,10 +93,12 @@ async function fencedTransaction(db, lease, options, body) {
     const block = new Block(source.dialect, lease)
     const claim = prepareClaim(source, lease, options, block)
     let claimed = false
+    /** @type {Open | undefined} */
+    let open
     block.report('unknown')
     try {
       const result = await transaction(source, async (connection) => {
-        await claim(connection)
+        open = await claim(connection)
         claimed = true
         return block.run(connection, body)
       })
@@ -101,6 +108,8 @@ async function fencedTransaction(db, lease, options, body) {
       block.reportFailure(error)
       const conflict = error instanceof QuorlockError && error.code === 'QUORLOCK_CONFLICT'
       if (claimed || !conflict || attempts >= native().MAX_CLAIM_ATTEMPTS) throw error
+    } finally {
+      open?.end()
     }
   }
 }

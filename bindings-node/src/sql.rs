@@ -4,7 +4,7 @@ use crate::error::{Failure, or_failure};
 use crate::lease::Lease;
 use napi::bindgen_prelude::Either;
 use napi_derive::napi;
-use quorlock::{Result, Unit, duration, sql};
+use quorlock::{Result, Unit, bridge, duration, sql};
 use std::time::Duration;
 
 /// See `quorlock::sql::MAX_CLAIM_ATTEMPTS`.
@@ -85,6 +85,31 @@ impl Claim {
     pub fn finish(&self, lease: &Lease) -> Option<Failure> {
         self.0.finish(&lease.core().lease).err().map(Into::into)
     }
+
+    /// See `quorlock::bridge::release_after_claim`.
+    #[napi(catch_unwind)]
+    pub fn finish_and_release(&self, lease: &Lease) -> Either<OpenTransaction, Failure> {
+        or_failure(bridge::release_after_claim(&self.0, &lease.core().lease).map(|open| OpenTransaction(Some(open))))
+    }
+}
+
+/// See `quorlock::bridge::OpenTransaction`.
+#[napi]
+pub struct OpenTransaction(Option<bridge::OpenTransaction>);
+
+#[napi]
+impl OpenTransaction {
+    #[napi(catch_unwind)]
+    pub fn end(&mut self) {
+        self.0.take();
+    }
+}
+
+/// See `quorlock::bridge::check_release_after_claim`. JavaScript begins each of its transactions itself.
+#[napi(catch_unwind)]
+pub fn check_release_after_claim(lease: &Lease, dialect: String) -> Option<Failure> {
+    let check = |dialect| bridge::check_release_after_claim(&lease.core().lease, dialect, true);
+    dialect.parse().and_then(check).err().map(Into::into)
 }
 
 /// See `quorlock::sql::Block`.

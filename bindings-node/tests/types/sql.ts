@@ -67,5 +67,8 @@ export async function transactions(lease: Lease): Promise<number | null> {
   await fencedTransaction(new Client(), lease, (tx) => tx satisfies Client)
   await claimFence({ dialect: 'postgresql', query: (sql) => new Client().query(sql) }, lease, { wait: 1_000 })
   await claimFence({ dialect: 'mysql', parameters: true, query: (sql, values) => mysql.createPool('').execute(sql, values) }, lease)
+  // @ts-expect-error only for a transaction that quorlock begins
+  await claimFence(new Client(), lease, { releaseAfterClaim: true })
+  await fencedTransaction(new Pool(), lease, { releaseAfterClaim: true }, () => {})
   return fencedTransaction(new Pool(), lease, { idleTimeout: 1_000 }, async (tx) => (await tx.query(tx.escapeLiteral(''))).rowCount)
 }
