@@ -59,12 +59,14 @@ def test_money_is_lost_only_without_a_fenced_transaction(database, database_url,
         late = sum(fence < newest for fence, newest in zip(fences, itertools.accumulate(fences, max), strict=True))
         print(f"{database}, {level}, {mode}: {lost} of {2 * len(fences)} updates lost, {late} transfers out of order")
         assert (lost == 0) == protected
-        assert mode != "fenced" or late == 0
+        assert mode in ("none", "plain") or late == 0
 
     command("none", LEVELS[database][0], 0)  # Waits until all have started.
     transfer("none", LEVELS[database][0], protected=False)
     for level in LEVELS[database]:
         transfer("fenced", level, protected=True)
+        if database != "sqlite":
+            transfer("overlapping", level, protected=True)  # With release_after_claim, and a quarter of them roll back.
         database_detects_it = level in ("SERIALIZABLE", "SNAPSHOT") or (database, level) == ("postgresql", "REPEATABLE READ")
         transfer("plain", level, protected=database_detects_it)
 

@@ -25,6 +25,7 @@ async function connect() {
 
 const modes = {
   fenced: (lease, body) => fencedTransaction(db, lease, body),
+  overlapping: (lease, body) => fencedTransaction(db, lease, { releaseAfterClaim: true }, body),
   none: (_, body) => body(),
   async plain(_, body) {
     try {
@@ -46,6 +47,7 @@ async function transfer(lease, mode, freeze) {
     const [savings] = await run(`SELECT balance FROM savings WHERE id = ${target}`)
     await (freeze === 'inside' ? process.kill(process.pid, 'SIGSTOP') : sleep(3))
     await run(`UPDATE checking SET balance = ${checking.balance - 1} WHERE id = ${source}`)
+    if (mode === 'overlapping' && randomInt(4) === 0) throw Object.assign(new Error('a rollback'), { code: 'ROLLBACK' })
     await run(`UPDATE savings SET balance = ${savings.balance + 1} WHERE id = ${target}`)
     await run(`INSERT INTO ledger (fence) VALUES (${lease.fence})`)
   })
@@ -62,7 +64,7 @@ for await (const line of createInterface({ input: process.stdin })) {
         done++
       })
     } catch (error) {
-      if (mode !== 'plain' && !['QUORLOCK_LOST', 'QUORLOCK_STALE', 'QUORLOCK_UNAVAILABLE'].includes(error.code)) throw error
+      if (mode !== 'plain' && !['QUORLOCK_LOST', 'QUORLOCK_STALE', 'QUORLOCK_UNAVAILABLE', 'ROLLBACK'].includes(error.code)) throw error
     }
   }
   console.log('done')

@@ -21,11 +21,14 @@ def transfer(lease, mode, freeze):
     source, target = random.randrange(2), random.randrange(2)
     if freeze == "before":
         signal.raise_signal(signal.SIGSTOP)
-    with {"fenced": fenced_transaction(db, lease), "plain": transaction(db), "none": contextlib.nullcontext()}[mode]:
+    fenced = fenced_transaction(db, lease, release_after_claim=mode == "overlapping")
+    with {"plain": transaction(db), "none": contextlib.nullcontext()}.get(mode, fenced):
         (checking,) = run(db, f"SELECT balance FROM checking WHERE id = {source}")
         (savings,) = run(db, f"SELECT balance FROM savings WHERE id = {target}")
         signal.raise_signal(signal.SIGSTOP) if freeze == "inside" else time.sleep(0.003)
         run(db, f"UPDATE checking SET balance = {checking - 1} WHERE id = {source}")
+        if mode == "overlapping" and random.randrange(4) == 0:
+            raise KeyError("a rollback")
         run(db, f"UPDATE savings SET balance = {savings + 1} WHERE id = {target}")
         run(db, f"INSERT INTO ledger (fence) VALUES ({lease.fence})")
 
@@ -36,7 +39,8 @@ for line in sys.stdin:
     done = 0
     while done < count:
         # Without fencing, the database aborts some of the transactions that overlap.
-        with contextlib.suppress(quorlock.LockLostError, quorlock.StaleFenceError, quorlock.UnavailableError, db.Error if mode == "plain" else ()):
+        expected = {"plain": db.Error, "overlapping": KeyError}.get(mode, ())
+        with contextlib.suppress(quorlock.LockLostError, quorlock.StaleFenceError, quorlock.UnavailableError, expected):
             with client.lock("bank", ttl=0.2) as lease:
                 freeze = None
                 if done == freeze_number:
