@@ -7,6 +7,7 @@ therefore hidden while a query's rows are processed. That does not await, so oth
 import pickle
 import re
 from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, suppress
 from copy import deepcopy
 from datetime import date
@@ -16,6 +17,7 @@ from uuid import UUID
 from weakref import WeakKeyDictionary
 
 from sqlalchemy import Column, Integer, String, Uuid, event, inspect
+from sqlalchemy.orm import LoaderCriteriaOption
 from sqlalchemy.orm.collections import collection_adapter
 
 _SCALARS = Number, str, date
@@ -142,7 +144,8 @@ class _Query:
             is_locking = getattr(self._execution.statement, "_for_update_arg", None) is not None
             if state.modified or len(names) < len(reloaded.keys() & current) or not is_locking:
                 names = [name for name in names if name in mapper.relationships]
-        return {name: current[name] for name in names}
+        options = getattr(self._execution.statement, "_with_options", ())
+        return {name: current[name] for name in names if _has_same_filters(state, name, options)}
 
     def _restore(self, *_: object) -> None:
         if not self._is_hiding:
@@ -172,6 +175,33 @@ def _fills_absent_attributes(execution: Any) -> bool:
     options = execution.load_options if execution.is_select else None
     names = "populate_existing", "yield_per", "stream_results"
     return not any(execution.execution_options.get(name) or getattr(options, f"_{name}", None) for name in names)
+
+
+def _has_same_filters(state: Any, name: str, options: Iterable[Any]) -> bool:
+    """Return whether a query would load the same attribute, only newer. With another filter, SQLAlchemy too keeps what is loaded."""
+    old, new = ([*_filters(each, name, state.mapper.relationships.get(name))] for each in (state.load_options, options))
+    with suppress(Exception):  # What has no cache key, such as None, or has values that cannot be compared, counts as another filter.
+        return [*map(_sql_and_values, old)] == [*map(_sql_and_values, new)]
+    return False
+
+
+def _sql_and_values(expression: Any) -> object:
+    # `compare` does not see through the wrapper that a cached query puts around its filters.
+    key = expression._generate_cache_key()
+    return key.key, [each.effective_value for each in key.bindparams]
+
+
+def _filters(options: Iterable[Any], name: str, relationship: Any) -> Iterator[Any]:
+    """Yield the SQL expressions that loader options apply to an attribute, and None for `noload` and `contains_eager`."""
+    for option in options:
+        if isinstance(option, LoaderCriteriaOption) and relationship and any(each.isa(relationship.mapper) for each in option._all_mappers()):
+            yield option.where_criteria
+        for load in getattr(option, "context", [option]):
+            targets = [getattr(each, "key", each) for each in getattr(load, "path", ())[-2:]]
+            if name in targets or (relationship and any(str(each).startswith("relationship:") for each in targets)):
+                yield from getattr(load, "_extra_criteria", ())
+                if load.strategy == (("lazy", "noload"),) or "eager_from_alias" in load.local_opts:
+                    yield None
 
 
 def _index_key(state: Any) -> str | None:

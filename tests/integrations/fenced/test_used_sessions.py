@@ -43,6 +43,14 @@ WALLET = sa.select(Wallet)
 EAGER = WALLET.options(orm.selectinload(Wallet.purchases))
 PURCHASE = sa.select(Purchase).where(Purchase.id == 1)
 NOT_FREE = Wallet.purchases.and_(Purchase.amount > 0)
+FILTERED = WALLET.options(orm.selectinload(NOT_FREE))
+OTHER_FILTERS = [
+    *(WALLET.options(loader(NOT_FREE)) for loader in (orm.selectinload, orm.joinedload, orm.subqueryload)),
+    FILTERED.with_for_update(),
+    WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)),
+    EAGER.options(orm.with_loader_criteria(Purchase, Purchase.amount > 0)),
+]
+BUY = "INSERT INTO purchase VALUES (3, 1, 9, 1)"
 SPEND, EDIT = "UPDATE wallet SET spent = spent + 1", "UPDATE purchase SET amount = amount + 1, version = version + 1 WHERE id = 1"
 IN_THE_BODY = ""
 """The operation makes the rival write at a point of its own."""
@@ -55,9 +63,9 @@ def operation(plain, *, blocking=..., in_asyncio=..., query=EAGER, before=None, 
     fenced = blocking, blocking if in_asyncio is ... else in_asyncio
 
     def register(body):
-        for number, argument in enumerate(each):
+        for argument in each:
             details = {"plain": plain, "fenced": fenced, "query": query, "before": before, "during": during}
-            OPERATIONS.append(SimpleNamespace(name=f"{body.__name__} {number}", body=body, argument=argument, **details))
+            OPERATIONS.append(SimpleNamespace(name=f"{body.__name__} {len(OPERATIONS)}", body=body, argument=argument, **details))
 
     return register
 
@@ -135,6 +143,22 @@ def filtered_eager_load(session, wallet, purchase, loader):
     return amounts(session.scalars(WALLET.options(loader(NOT_FREE))).unique().one())
 
 
+@operation([0, 5], each=OTHER_FILTERS)
+def filter_on_a_collection_that_the_block_has_read(session, wallet, purchase, query):
+    purchases = without_io(session, wallet, "purchases")
+    session.scalars(query).unique().one()
+    assert wallet.purchases is purchases
+    return amounts(wallet)
+
+
+def row_lock_on_a_collection(session, wallet, purchase, query):
+    return amounts(session.scalars(query.with_for_update(of=Wallet)).unique().one())[-1]
+
+
+for query in (EAGER, FILTERED, EAGER.options(orm.with_loader_criteria(Purchase, lambda model: model.amount > 0))):
+    operation(5, blocking=9, query=query, during=BUY, each=[query])(row_lock_on_a_collection)
+
+
 @operation([[0, 5]], query=WALLET)
 def stream_with_an_eager_load(session, wallet, *_):
     return [amounts(each) for each in session.scalars(EAGER.execution_options(yield_per=10))]
@@ -197,9 +221,17 @@ def version_from_before_a_row_lock(session, wallet, purchase, _):
     return set_amount(session, session.scalar(PURCHASE.with_for_update()), amount)
 
 
-@operation([0, 5], blocking=[5], each=[orm.selectinload, orm.joinedload, orm.subqueryload])
-def filter_on_a_collection_that_was_loaded(session, wallet, purchase, loader):
-    return amounts(session.scalars(WALLET.options(loader(NOT_FREE))).unique().one())
+@operation([0, 5], blocking=[5], in_asyncio=[0, 5], each=OTHER_FILTERS)
+def filter_on_a_collection_that_was_loaded(session, wallet, purchase, query):
+    return amounts(session.scalars(query).unique().one())
+
+
+@operation([5], blocking=[0, 5], in_asyncio=[5], query=FILTERED, each=[
+    EAGER,
+    WALLET.options(orm.selectinload(Wallet.purchases.and_(Purchase.amount > -1))),
+])
+def wider_filter_on_a_collection_that_was_loaded(session, wallet, purchase, query):
+    return amounts(session.scalar(query))
 
 
 @operation([5], blocking=[0, 5], query=WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)))
@@ -211,6 +243,11 @@ def filter_from_before_the_claim(session, wallet, *_):
 def expression_from_before_the_claim(session, wallet, *_):
     session.scalar(WALLET)
     return wallet.rank
+
+
+@operation(3, blocking=4, in_asyncio=3, query=WALLET.options(orm.with_expression(Wallet.rank, sa.literal(3))))
+def another_expression(session, *_):
+    return session.scalar(WALLET.options(orm.with_expression(Wallet.rank, sa.literal(4)))).rank
 
 
 @operation(0, blocking=1, in_asyncio=0, during=f"{SPEND}; {EDIT}", each=[
@@ -305,6 +342,19 @@ def test_a_row_lock_refreshes_after_each_claim_while_other_tasks_read(in_session
             assert query.result().spent == spent
             await session.commit()
             assert not session.sync_session.dispatch.do_orm_execute
+
+    in_session(body)
+
+
+@pytest.mark.filterwarnings("ignore:.*noload")
+@pytest.mark.parametrize("target", [Wallet.purchases, "*"])
+def test_noload_keeps_a_reloaded_collection(target, in_session, leases):
+    async def body(session):
+        wallet = await session.scalar(EAGER)
+        async with fenced_transaction(session, leases[1]):
+            await session.execute(Wallet.__table__.update().values(spent=1))
+            await session.scalar(WALLET.options(orm.noload(target)))
+            assert (wallet.spent, amounts(wallet)) == (1, [0, 5])
 
     in_session(body)
 
