@@ -21,6 +21,11 @@ fn kinds_and_servers() -> impl Iterator<Item = (Kind, Servers)> {
     KINDS.map(|kind| (kind, Single)).into_iter().chain([KINDS[0], KINDS[2]].map(|kind| (kind, Quorum(3))))
 }
 
+/// Whether a handoff within one client takes one round trip instead of two: that of an exclusive lock on a single server.
+fn has_local_handoff() -> bool {
+    servers().count() == 1 && server(0).keys().iter().any(|key| key == "lock:{a}")
+}
+
 /// The numbers of the waiters that have had the lock, in order.
 type Served = Rc<RefCell<Vec<usize>>>;
 
@@ -79,8 +84,9 @@ fn a_waiter_costs_three_commands_and_is_served_in_order() {
             for run in 0..4 {
                 tasks.extend(crowd(&clients[run % 2], kind, 25 * run..25 * (run + 1), &served).await);
             }
+            let duration = if has_local_handoff() { 210..=220 } else { 400..=420 };
             drop(held);
-            takes(400..=420, assert_all_served(tasks)).await;
+            takes(duration, assert_all_served(tasks)).await;
             assert_eq!(*served.borrow(), Vec::from_iter(0..100));
             // The rest are first attempts, and scripts that the server did not have yet.
             assert!((300..=310).contains(&(scripts() - before)), "{} commands", scripts() - before);
@@ -105,8 +111,10 @@ fn the_queue_does_not_expire_during_a_long_series_of_handoffs() {
         advance(ms(20)).await;
         let before = server(0).commands().len();
         drop(held);
-        takes(20_400..=20_600, join_all(tasks)).await;
-        let checks = server(0).commands().into_iter().skip(before).filter(|(_, name)| name == "acquire").count();
+        takes(20_200..=20_220, join_all(tasks)).await;
+        // Each grant takes one acquire or claim.
+        let requests = server(0).commands().into_iter().skip(before);
+        let checks = requests.filter(|(_, name)| name == "acquire" || name == "claim").count() - 100;
         assert!((15..=25).contains(&checks), "{checks} checks");
     });
 }
@@ -125,8 +133,9 @@ fn a_stopped_client_costs_one_claim_window_and_gets_its_places_back() {
             drop(held);
             let lease = takes(1_000..=1_020, next).await.unwrap();
             advance(ms(1_020)).await;
+            let duration = if has_local_handoff() { 50..=60 } else { 100..=110 };
             drop(lease);
-            takes(100..=110, assert_all_served(tasks)).await;
+            takes(duration, assert_all_served(tasks)).await;
             assert_eq!(*served.borrow(), Vec::from_iter(0..25));
         });
     }

@@ -92,6 +92,11 @@ impl QueueEntry {
         !matches!(self.state, State::Absent | State::Queued)
     }
 
+    /// Whether the handoff with this fence needs no claim any more.
+    pub(super) fn has_claimed(&self, fence: u64) -> bool {
+        matches!(self.state, State::Claimed(claimed) if claimed >= fence)
+    }
+
     /// When to send the next acquire, on the same connection.
     pub(super) fn next_check(&self, line: &Standing, now: Instant) -> Option<Instant> {
         let is_cut_off = matches!(line.last_result, Some(Err(_))) || self.connection().is_none();

@@ -214,7 +214,7 @@ impl QueuedAcquire<'_> {
         let entry = &mut self.entries[server];
         match message {
             _ if entry.in_flight.is_some() => entry.deferred.push(message),
-            Message::Granted { fence } if matches!(entry.state, State::Claimed(claimed) if claimed >= fence) => {}
+            Message::Granted { fence } if entry.has_claimed(fence) => {}
             Message::Granted { fence } => {
                 self.on_granted(server, fence);
                 // Without a majority there is no claim. An acquire then shows the server in time that this client is alive.

@@ -210,7 +210,7 @@ impl<'a> QueuedAcquire<'a> {
         let lock = HeldLock::start(self.client, name, self.keys, self.settings, granted);
         // Unread handoffs go to the lease, as later ones will.
         for (server, message) in self.mailbox.close() {
-            if let Message::Granted { .. } = message {
+            if matches!(message, Message::Granted { fence } if !self.entries[server].has_claimed(fence)) {
                 lock.clone().claim_late_handoff(server);
             }
         }
