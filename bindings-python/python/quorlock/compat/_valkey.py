@@ -35,8 +35,7 @@ def for_both_libraries(client: object) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        kind: type = type(error)
-        if _is_valkey(client) and (both := _of_both(kind)):
+        if _is_valkey(client) and (both := _of_both(type(error))):
             error.__class__ = both
         raise
 
@@ -58,8 +57,7 @@ def _wrap(method: Callable[..., Any], client: object) -> Callable[..., Any]:
     return functools.wraps(method)(call_async if inspect.iscoroutinefunction(method) else call)
 
 
-@functools.cache
-def _of_both(kind: type[Exception]) -> type[Exception] | None:
+def _new_class(kind: type[Exception]) -> type[Exception] | None:
     modules = [f"{library}.exceptions" for library in LIBRARIES]
     if kind.__module__ not in modules:
         return None
@@ -69,3 +67,6 @@ def _of_both(kind: type[Exception]) -> type[Exception] | None:
     # No other process has this class, so its instances are pickled as the original.
     members = {"__module__": __name__, "__reduce__": lambda error: (kind, error.args, vars(error))}
     return type(kind.__name__, (kind, other), vars(RedisError()) | members)
+
+
+_of_both: Callable[[type], type[Exception] | None] = functools.cache(_new_class)
