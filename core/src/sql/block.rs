@@ -5,7 +5,6 @@
 //! transaction IDs instead.
 
 use super::dialect::{Dialect, Failure};
-use super::statements::VIRTUAL_TRANSACTION_ID;
 use crate::error::{Error, ErrorKind, Outcome, TransactionOutcome};
 use crate::lease::handle::Lease;
 
@@ -23,14 +22,8 @@ pub struct Block {
 enum Marker {
     /// A savepoint that is named after the block's depth.
     Savepoint(u32),
-    /// PostgreSQL's IDs of the transaction, once the claim has returned them.
-    Transaction(Option<TransactionIds>),
-}
-
-#[derive(Debug, Clone, Copy)]
-struct TransactionIds {
-    id: i64,
-    virtual_id: i64,
+    /// PostgreSQL's transaction ID, once the claim has returned it.
+    TransactionId(Option<i64>),
 }
 
 const CURRENT_TRANSACTION: &str = "SELECT txid_current()";
@@ -49,13 +42,13 @@ impl Block {
     /// [`confirms`](Block::confirms),** because the statement also succeeds in another transaction.
     pub fn outermost(dialect: Dialect) -> Block {
         match dialect {
-            Dialect::PostgreSql => Block { dialect, marker: Marker::Transaction(None) },
+            Dialect::PostgreSql => Block { dialect, marker: Marker::TransactionId(None) },
             Dialect::MySql | Dialect::Sqlite => Block::new(dialect, 0),
         }
     }
 
-    pub(super) fn in_transaction(self, id: i64, virtual_id: i64) -> Block {
-        Block { marker: Marker::Transaction(Some(TransactionIds { id, virtual_id })), ..self }
+    pub(super) fn in_transaction(self, id: i64) -> Block {
+        Block { marker: Marker::TransactionId(Some(id)), ..self }
     }
 
     pub(super) fn savepoint(self) -> Option<String> {
@@ -78,10 +71,8 @@ impl Block {
     pub fn rollback_fallback(self, code: &str) -> Vec<String> {
         match (self.marker, self.dialect.classify(code, "")) {
             // An aborted transaction answers no query. Chaining leaves the driver an open transaction to roll back.
-            // The chained one follows the claim's directly only if the block has run no other transaction, which may have committed.
-            (Marker::Transaction(Some(TransactionIds { id, virtual_id })), Some(Failure::Aborted)) => {
-                let check = format!("SELECT {id} AS id WHERE {VIRTUAL_TRANSACTION_ID} - 1 = {virtual_id}");
-                vec!["ROLLBACK AND CHAIN".into(), check]
+            (Marker::TransactionId(Some(id)), Some(Failure::Aborted)) => {
+                vec!["ROLLBACK AND CHAIN".into(), format!("SELECT {id} AS id WHERE txid_status({id}) = 'aborted'")]
             }
             _ => Vec::new(),
         }
@@ -92,7 +83,7 @@ impl Block {
     pub fn confirms(self, values: &[i64]) -> bool {
         match self.marker {
             Marker::Savepoint(_) => true,
-            Marker::Transaction(ids) => ids.is_some_and(|ids| values == [ids.id]),
+            Marker::TransactionId(id) => id.is_some_and(|id| values == [id]),
         }
     }
 

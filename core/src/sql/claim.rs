@@ -73,7 +73,7 @@ enum Step {
     SnapshotVersions,
     CurrentVersions,
     Fences,
-    FenceAndTransactionIds,
+    FenceAndTransactionId,
     /// Returns the tokens after MySQL has rejected ours.
     NewerFences,
     /// Sets a savepoint in MySQL, which the next statement finds only in a transaction.
@@ -163,13 +163,13 @@ impl Claim {
             add(Step::SnapshotVersions, statements::read(values.clone(), "claimed_at", &ids, ""));
             add(Step::CurrentVersions, statements::read(values.clone(), "claimed_at", &ids, "FOR UPDATE"));
         }
-        let needs_ids = options.block.is_some() && savepoint.is_none();
+        let needs_id = options.block.is_some() && savepoint.is_none();
         let step = match dialect {
-            _ if needs_ids => Step::FenceAndTransactionIds,
+            _ if needs_id => Step::FenceAndTransactionId,
             Dialect::MySql => Step::Execute,
             Dialect::PostgreSql | Dialect::Sqlite => Step::Fences,
         };
-        add(step, statements::raise(values.clone(), &ids, fence, options.wait, options.idle_timeout, needs_ids));
+        add(step, statements::raise(values.clone(), &ids, fence, options.wait, options.idle_timeout, needs_id));
         Ok(Claim { values, ids, fence, steps, snapshot: Vec::new(), block: options.block, error: None })
     }
 
@@ -192,8 +192,8 @@ impl Claim {
     pub fn succeeded(&mut self, values: &[i64]) {
         let Some((step, _)) = self.steps.pop_front() else { return };
         let (step, values) = match (step, values) {
-            (Step::FenceAndTransactionIds, &[_, id, virtual_id]) => {
-                self.block = self.block.map(|block| block.in_transaction(id, virtual_id));
+            (Step::FenceAndTransactionId, &[_, id]) => {
+                self.block = self.block.map(|block| block.in_transaction(id));
                 (Step::Fences, &values[..1])
             }
             other => other,

@@ -86,22 +86,14 @@ fn new_rows(values: &mut Values, ids: &[String], fence: u64) -> String {
     join(ids, ", ", |id| format!("({}, {}, {now})", values.text(id), values.integer(fence)))
 }
 
-/// PostgreSQL's virtual transaction ID as one integer, which grows by 1 with each transaction of a server process.
-///
-/// This calls the function behind `pg_locks`, because the view would first format every lock of the server.
-pub(super) const VIRTUAL_TRANSACTION_ID: &str = "(SELECT \
-    CAST(split_part((entry).virtualxid, '/', 1) AS BIGINT) * 4294967296 + CAST(split_part((entry).virtualxid, '/', 2) AS BIGINT) \
-    FROM (SELECT pg_lock_status() AS entry) AS locks WHERE (entry).pid = pg_backend_pid() AND (entry).locktype = 'virtualxid' LIMIT 1)";
-
-/// Raises the rows to `fence`. Only PostgreSQL can apply the timeouts within the statement, and return the transaction's ID and virtual
-/// ID as further rows.
+/// Raises the rows to `fence`. Only PostgreSQL can apply the timeouts within the statement, and return the transaction's ID as a second row.
 pub(super) fn raise(
     mut values: Values,
     ids: &[String],
     fence: u64,
     wait: Option<Duration>,
     idle_timeout: Option<Duration>,
-    with_transaction_ids: bool,
+    with_transaction_id: bool,
 ) -> Statement {
     let now = now(values.dialect);
     let on_conflict = |max| {
@@ -118,11 +110,7 @@ pub(super) fn raise(
             let wait = wait.map_or("COALESCE(NULLIF(timeout, '0'), '10s')".into(), &mut millis);
             let idle = idle_timeout
                 .map(|idle| format!(", set_config('idle_in_transaction_session_timeout', {}, true)", millis(idle)));
-            let result = if with_transaction_ids {
-                format!("unnest(ARRAY[max(fence), txid_current(), {VIRTUAL_TRANSACTION_ID}])")
-            } else {
-                "max(fence)".into()
-            };
+            let result = if with_transaction_id { "unnest(ARRAY[max(fence), txid_current()])" } else { "max(fence)" };
             format!(
                 "WITH saved AS MATERIALIZED (SELECT current_setting('lock_timeout') AS timeout), \
                  claimed AS ({INSERT} SELECT unnest(ARRAY[{ids}]), {fence}, {now} FROM saved \

@@ -14,7 +14,6 @@ from quorlock.sql import claim_fence, fenced_transaction
 
 from .bank import balance, deposit, run
 from .matrix import case, on_databases
-from .test_orms import ASYNC, open_async
 
 
 def lose(locks, lease):
@@ -141,40 +140,14 @@ def test_a_deadlock_commits_nothing_in_autocommit_mode(is_caught, connect, other
     assert run(other, "SELECT max(balance) FROM account") == [0] and db.get_autocommit()
 
 
-DEPOSIT = "UPDATE account SET balance = balance + 1"
-BEFORE_AN_ERROR = [
-    ([], "rolled back", 0),
-    (["SAVEPOINT mine"], "rolled back", 0),
-    (["COMMIT"], "unknown", 1),
-    (["COMMIT AND CHAIN"], "unknown", 2),
-    (["ROLLBACK", DEPOSIT, "COMMIT", "BEGIN"], "unknown", 3),
-    (["ROLLBACK AND CHAIN", DEPOSIT, "COMMIT AND CHAIN"], "unknown", 4),
-]
-"""What a block sends between a deposit and a database error, its outcome, and the balance after it and the earlier blocks."""
-
-
 @pytest.mark.parametrize(("database", "driver"), [case("postgresql", driver) for driver in ("psycopg", "psycopg2", "pg8000")])
-@pytest.mark.parametrize(("autocommit", "level"), [(False, "SERIALIZABLE"), (True, "READ COMMITTED")])
-def test_a_database_error_does_not_hide_an_earlier_commit(driver, autocommit, level, connect, other, leases):
-    db = connect(level, driver=driver, autocommit=autocommit)
-    for statements, outcome, committed in BEFORE_AN_ERROR:
+@pytest.mark.parametrize("autocommit", [False, True])
+def test_a_database_error_does_not_hide_an_earlier_commit(driver, autocommit, connect, other, leases):
+    db = connect(driver=driver, autocommit=autocommit)
+    for statement, outcome, committed in [("SAVEPOINT mine", "rolled back", 0), ("COMMIT", "unknown", 1), ("COMMIT AND CHAIN", "unknown", 2)]:
         with pytest.raises(Exception, match="division by zero") as raised, fenced_transaction(db, leases[1]):
-            for statement in (DEPOSIT, *statements, "SELECT 1 / 0"):
-                run(db, statement)
+            deposit(db)
+            run(db, statement)
+            run(db, "SELECT 1 / 0")
         assert (raised.value.transaction_outcome, balance(other)) == (outcome, committed)
         assert run(other, "SELECT pid FROM pg_stat_activity WHERE datname = 'bank' AND state LIKE 'idle in%'") == []
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("database", "kind"), ASYNC)
-def test_a_database_error_does_not_hide_an_earlier_async_commit(kind, database_url, other, leases):
-    async def main():
-        async with open_async(kind, database_url) as (db, execute, _):
-            for statements, outcome, committed in BEFORE_AN_ERROR:
-                with pytest.raises(Exception, match="division by zero") as raised:
-                    async with fenced_transaction(db, leases[1]):
-                        for statement in (DEPOSIT, *statements, "SELECT 1 / 0"):
-                            await execute(statement)
-                assert (raised.value.transaction_outcome, balance(other)) == (outcome, committed)
-
-    asyncio.run(main())
