@@ -187,7 +187,7 @@ impl RestartGuard {
     ) -> Result<Identification, BackendError> {
         let roster = OptionFuture::from(self.members.uses_rosters().then(|| self.read_roster(connection)));
         let smaller = (self.members.role == Role::Pinger && self.members.uses_rosters())
-            .then(|| async { Roster::read(connection, &roster::key(&self.prefix, self.members.count - 1)).await });
+            .then_some(async { Roster::read(connection, &roster::key(&self.prefix, self.members.count - 1)).await });
         let (info, roster, smaller) =
             tokio::join!(biased; info::fetch(connection), roster, OptionFuture::from(smaller));
         let info = match info {
