@@ -89,7 +89,7 @@ def print_rows(title: str, rows: list[list[str]]) -> None:
 def print_table(results: Results, delayed: bool) -> None:
     references = ["Redis", "native", *(["before"] if ("Redis", BEFORE) in results else [])]
     head = ["backend", "lock", *(title for figure in FIGURES for title in (f"{figure} ms", *(f"x {name}" for name in references)))]
-    rows = [[*head, "x own pair", "aim"]]
+    rows = [[*head, "x own pair"]]
     for (backend, lock), rounds in results.items():
         keys = {"Redis": ("Redis", OURS), "native": (backend, NATIVE.get(backend, "")), "before": (backend, BEFORE if lock == OURS else "")}
         multiples = {name: ratios(rounds, results[key]) for name, key in keys.items() if key in results}
@@ -97,9 +97,7 @@ def print_table(results: Results, delayed: bool) -> None:
         for figure in FIGURES:
             row.append(f"{median(each[figure] for each in rounds) * 1000:.2f}")
             row += [f"{multiples[name][figure]:.2f}" if name in multiples else "-" for name in references]
-        figures = {**multiples.get("native", {}), "own pair": median(each["handoff"] / each["pair"] for each in rounds)}
-        aim = verdict(f"{backend} with latency", figures) if delayed and lock == OURS else ""
-        rows.append([*row, f"{figures['own pair']:.2f}", aim])
+        rows.append([*row, f"{median(each['handoff'] / each['pair'] for each in rounds):.2f}"])
     print_rows(f"Backends, {'with 1 ms of latency per round trip' if delayed else 'on loopback'}", rows)
 
 

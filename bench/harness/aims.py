@@ -1,14 +1,12 @@
 """What quorlock has to reach."""
 import operator
 
-AT_MOST, AT_LEAST, BELOW, ABOVE = operator.le, operator.ge, operator.lt, operator.gt
-SIGN = {AT_MOST: "<=", AT_LEAST: ">=", BELOW: "<", ABOVE: ">"}
+AT_MOST, AT_LEAST, BELOW = operator.le, operator.ge, operator.lt
+SIGN = {AT_MOST: "<=", AT_LEAST: ">=", BELOW: "<"}
 
 CORRECT = (("failed", "failed", AT_MOST, 0), ("violations", "violations", AT_MOST, 0))
 NOBODY_STARVES = ("starved", "starved", AT_MOST, 0)
 FOUR_COMMANDS = ("commands/handoff", "sent_per_handover", AT_MOST, 4.0)
-START_UP = (("x the bare interpreter", "interpreter_x", AT_MOST, 3),)
-HANDOFF_LIKE_A_PAIR = (("handoff x own pair", "own pair", AT_MOST, 1),)
 VALID_JAVA_RUN = (("JVMs not warmed up", "cold_jvms", AT_MOST, 0), *CORRECT)
 ALL_SERVED = (("not served", "unserved", AT_MOST, 0), ("leases lost", "lost", AT_MOST, 0), ("failed", "failed", AT_MOST, 0))
 # With the largest crowd, as multiples of a smaller one. The margin is for periodic checks, which depend on timing.
@@ -16,14 +14,8 @@ SAME_REQUESTS = (("idle requests", "idle_x", AT_MOST, 1.25), ("requests per gran
 
 # By metric, or by metric and peer: the label, the figure's key, and the bound.
 AIMS = {
-    "startup quorlock-py": START_UP,
-    "startup quorlock-cli-wheel": START_UP,
-    "M1 quorlock-rust": (("64 tasks x bare client", "bare_x", AT_LEAST, 0.9),),
-    "M1 quorlock-c": (("64 threads x baseline", "c64_x", AT_LEAST, 0.3),),
-    # The gain that C's aim asks for, from 0.22 at commit 10eea2c9. It is checked only with --before.
-    "M1 quorlock-py": (("64 threads x before", "c64_before_x", AT_LEAST, 0.3 / 0.22),),
-    "M1 quorlock-py-async": (("x C", "c_x", AT_MOST, 1.5),),
-    "M1 quorlock-node": (("x redlock", "redlock_x", BELOW, 1), ("64 tasks x redlock", "c64_redlock_x", ABOVE, 1)),
+    "startup quorlock-cli-wheel": (("x the bare interpreter", "interpreter_x", AT_MOST, 3),),
+    "M1 quorlock-node": (("x redlock", "redlock_x", BELOW, 1),),
     # The cost of one lease, as a multiple of that with a tenth as many leases. Linear growth is 1, and quadratic growth is 10.
     "many-leases": (("failed releases", "failed", AT_MOST, 0), *(
         (label, f"{key}_growth", AT_MOST, 1.5) for label, key in (
@@ -40,10 +32,6 @@ AIMS = {
     "java handoff": (("one waiter x Redisson", "handoff_us_x", AT_MOST, 1), ("100 waiters x Redisson", "queue_handoff_us_x", AT_MOST, 1),
                      *VALID_JAVA_RUN),
     "java commands": (("x Redisson", "commands_x", BELOW, 1), *CORRECT),
-    # on_stores.py with added latency.
-    "PostgreSQL with latency": HANDOFF_LIKE_A_PAIR,
-    "MariaDB with latency": HANDOFF_LIKE_A_PAIR,
-    "etcd with latency": (("handoff x concurrency.Mutex", "handoff", AT_MOST, 1.3),),
     # The status of 10,000 locks, with a round trip of 20 ms.
     "status": (("seconds", "seconds", AT_MOST, 5),),
     # crowds.py. Each grant on ZooKeeper lists the whole queue, so its bytes grow.

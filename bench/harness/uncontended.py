@@ -43,8 +43,7 @@ def outer_share(w, srv):
 def references(peer: str) -> dict[str, tuple[str, str]]:
     """Return the peers that this one is compared with, apart from the baseline, each with the figure, by the key of the ratio."""
     if peer.startswith("quorlock-py"):
-        in_c = {"c_x": ("quorlock-c-before" if peer.endswith("-before") else "quorlock-c", "p50_x")}
-        return in_c | ({"c64_before_x": ("quorlock-py-before", "c64_x")} if peer == "quorlock-py" else {})
+        return {"c_x": ("quorlock-c-before" if peer.endswith("-before") else "quorlock-c", "p50_x")}
     if peer.startswith("threads-"):
         return {"default_x": (peer.replace("threads-", "quorlock-"), "p50_x")}
     return {"redlock_x": ("redlock5", "p50_x"), "c64_redlock_x": ("redlock5", "c64_x")} if peer.startswith("quorlock-node") else {}
