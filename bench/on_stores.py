@@ -19,7 +19,7 @@ from harness.aims import verdict
 from proxy import with_latency
 from round_trips import SERVERS, Server, holding, url_at
 
-NATIVE = {"PostgreSQL": "pg_advisory_lock", "etcd": "concurrency.Mutex", "MariaDB": "GET_LOCK", "ZooKeeper": "kazoo.Lock"}
+NATIVE = {"PostgreSQL": "pg_advisory_lock", "etcd": "the server's lock service", "MariaDB": "GET_LOCK", "ZooKeeper": "kazoo.Lock"}
 SERVER_OPTIONS = {
     "Redis": [],
     "PostgreSQL": ["--fsync=on", "--synchronous_commit=on"],

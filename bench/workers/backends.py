@@ -52,8 +52,8 @@ def get_lock(url: str) -> Acquire:
     return session_lock(connection, "SELECT GET_LOCK('job', 60)", "SELECT RELEASE_LOCK('job')")
 
 
-def mutex(url: str) -> Acquire:
-    """Use concurrency.Mutex through the server's lock service. `etcdctl lock` runs the same, but starts a process each time."""
+def lock_service(url: str) -> Acquire:
+    """Use etcd's lock service through its JSON gateway. The server itself waits for the lock, and replies once it is held."""
     connection = http.client.HTTPConnection(urlsplit(url).netloc)
 
     def post(path: str, **body: object) -> Any:
@@ -83,7 +83,7 @@ def kazoo_lock(url: str) -> Acquire:
     return acquire
 
 
-LOCKS = {"quorlock": ours, "pg_advisory_lock": advisory, "GET_LOCK": get_lock, "concurrency.Mutex": mutex, "kazoo.Lock": kazoo_lock}
+LOCKS = {"quorlock": ours, "pg_advisory_lock": advisory, "GET_LOCK": get_lock, "the server's lock service": lock_service, "kazoo.Lock": kazoo_lock}
 
 
 def pairs(acquire: Acquire, count: int) -> Iterator[float]:
