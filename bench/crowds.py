@@ -6,7 +6,6 @@ It measures the quorlock package that this Python imports, with the default opti
 import argparse
 import json
 import re
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -18,6 +17,7 @@ from typing import NamedTuple
 import quorlock
 from harness.aims import verdict
 from plot import log_log
+from process import Process
 from proxy import HOST
 from round_trips import SERVERS, Redis, Server
 from traffic import CountingProxy
@@ -67,21 +67,6 @@ LIBRARIES = {
 
 # A part yields the rows of its table, each a dictionary from the column's title to the cell.
 Row = dict[str, str]
-
-
-class Process:
-    """A child process that exchanges lines of JSON, and is killed when `stack` closes."""
-
-    def __init__(self, stack: ExitStack, *command: str | Path) -> None:
-        self.child = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
-        stack.callback(self.child.kill)
-
-    def send(self, message: object) -> None:
-        print(json.dumps(message), file=self.child.stdin, flush=True)
-
-    def receive(self) -> str:
-        assert self.child.stdout is not None
-        return str(self.child.stdout.readline()) or sys.exit(f"a worker has exited with status {self.child.wait()}")
 
 
 def start_waiters(stack: ExitStack, *jobs: Job, count: int | None = None) -> list[Process]:

@@ -37,11 +37,11 @@ rust_worker() { # project, binary, cargo options...: in the workspace's target f
 
 packages() { make -C "$root" --no-print-directory PROFILE="$profile" "$@"; }
 
-java_worker() { # name, main class, Maven options...: compiled against its dependencies and any quorlock.jar in its lib folder
+java_worker() { # name, main class, Maven options...: compiled against its dependencies and any jars of quorlock in its lib folder
   local dir=$cache/env/$1 sources=$here/workers/java main=$2; shift 2
   mkdir -p "$dir/lib"
   if ! cmp -s "$sources/pom.xml" "$dir/.have"; then
-    find "$dir/lib" -name '*.jar' ! -name quorlock.jar -delete
+    find "$dir/lib" -name '*.jar' ! -name 'quorlock*' -delete
     mvn --batch-mode --quiet -f "$sources/pom.xml" "$@" dependency:copy-dependencies -DoutputDirectory="$dir/lib"
     cp "$sources/pom.xml" "$dir/.have"
   fi
@@ -76,6 +76,11 @@ prepare() {
       packages jar
       install -D -m 644 "$dist"/quorlock-[0-9]*[0-9].jar "$cache/env/$1/lib/quorlock.jar"
       java_worker "$1" Ours ;;
+    sale)
+      packages jar
+      rm -f "$cache/env/$1"/lib/quorlock*
+      install -D -m 644 -t "$cache/env/$1/lib" "$dist"/quorlock-*[0-9].jar
+      java_worker "$1" Sale -Ppeers,sale ;;
     ours-cli) packages cli DIST="$cache/bin" ;;
     ours-c)
       packages install PREFIX="$cache/ours-c" DESTDIR=

@@ -20,3 +20,8 @@ bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) test
 bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark up to 100,000 waiters in 5 minutes (CROWDS: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache bench/run.sh --prepare peers-java peers-py
 	$(TARGET)/test-python/bin/python -B bench/crowds.py --cache $(TARGET)/bench-cache --plot $(TARGET)/bench/waiter-load.svg $(CROWDS)
+
+.PHONY: bench-sale
+bench-sale: setup-redis setup-databases testbed ## benchmark a sale from two Spring Boot instances against Redisson and a row lock in 6 minutes (SALE: see bench/README.md)
+	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare sale
+	$(PYTHON) -B bench/sale.py --cache $(TARGET)/bench-cache --out $(TARGET)/bench $(SALE)

@@ -39,3 +39,5 @@ test-faults: setup-redis setup-databases wheel npm clib jar testbed ## kill, pau
 .PHONY: test-bench
 test-bench: setup-redis setup-databases testbed wheel npm clib jar ## run a short benchmark, and check its cost limits
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
+	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --prepare sale
+	$(PYTHON) -B bench/sale.py --quick --cache $(TARGET)/bench-ci --out $(TARGET)/bench/quick
