@@ -48,11 +48,12 @@ def chart(title: str, x_title: str, xs: tuple[int, ...], series: dict[str, list[
     for height, label in grid.items():
         y = row(height)
         parts += [f'<line x1="{LEFT}" x2="{RIGHT}" y1="{y}" y2="{y}" stroke="#d1d9e0"/>', text(LEFT - 12, y + 4, label, "end")]
-    label_row = 0
-    # From the top down, so that each label can move below the one before.
+    label_row, lowest = 0, BOTTOM + 4 - LABEL_HEIGHT * len(series)
+    # From the top down, so that each label can move below the one before. It leaves room for those that follow.
     for (name, values), color in sorted(zip(series.items(), COLORS, strict=False), key=lambda each: -each[0][1][-1]):
         points = list(zip(columns, map(row, values), strict=True))
-        label_row = max(label_row + LABEL_HEIGHT, points[-1][1] + 4)
+        lowest += LABEL_HEIGHT
+        label_row = max(label_row + LABEL_HEIGHT, min(lowest, points[-1][1] + 4))
         parts.append(f'<polyline points="{" ".join(f"{x},{y}" for x, y in points)}" fill="none" stroke="{color}" stroke-width="2"/>')
         parts += [f'<circle cx="{x}" cy="{y}" r="4" fill="{color}"/>' for x, y in points]
         parts.append(text(RIGHT + 12, label_row, name, "start", color, "bold"))
