@@ -19,7 +19,8 @@ pub async fn holder() -> (Process, Lease) {
 
 /// Like [`holder`], but the servers also have the script of a claim.
 pub async fn holder_by_claim() -> (Process, Lease) {
-    let (client, held) = holder().await;
+    // A handoff within one client needs no claim.
+    let ((_first, held), client) = (holder().await, client().await);
     let next = client.spawn(client.lock("a").renew(false).acquire());
     advance(ms(20)).await;
     (client, hand_off(&held, next).await)

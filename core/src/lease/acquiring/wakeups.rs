@@ -50,11 +50,6 @@ impl Wakeups {
         self.waiters.locked().insert(token.to_owned(), Recipient { keys: keys.clone(), place, is_standby, sender });
         Mailbox { wakeups: self.clone(), token: token.to_owned(), messages }
     }
-
-    /// Signals a waiter's turn on the only server, if it still waits.
-    pub(in crate::lease) fn wake(&self, token: &str, now: Moment) {
-        self.waiters.locked().get(token).inspect(|waiter| _ = waiter.sender.send((0, Message::CheckBy(now))));
-    }
 }
 
 /// Receives the messages for one owner token, until it is dropped.

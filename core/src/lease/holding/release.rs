@@ -54,8 +54,9 @@ impl HeldLock {
         let mut ballot = Ballot::send_each(client, release, |released| *released);
         // The first poll sends the release, so the successor's acquire goes out behind it.
         let wake_successor = async {
-            let successor = client.lines.take_successor(&self.keys.lock).filter(|_| plan.request.delay.is_zero());
-            successor.inspect(|token| client.wakeups.wake(token, client.clock.now()));
+            if plan.request.delay.is_zero() {
+                client.lines.wake_successor(&self.keys.lock);
+            }
         };
         join(ballot.next(), wake_successor).await;
         while ballot.tally.yes < majority && ballot.next().await {}

@@ -44,8 +44,6 @@ struct Line {
     released: Notify,
     state: Mutex<LineState>,
     pace: Mutex<Pace>,
-    /// The token of the caller that was last told that it is first in the server's queue.
-    successor: Mutex<Option<String>>,
 }
 
 /// One caller in its line. Dropping it leaves the line.
@@ -77,7 +75,6 @@ impl Lines {
                 released: Notify::new(),
                 state: Mutex::default(),
                 pace: Mutex::default(),
-                successor: Mutex::default(),
             };
             of_key.push(Counted { line: Arc::new(line), limit, callers: 0, next_arrival: 0 });
             of_key.len() - 1
@@ -94,9 +91,9 @@ impl Lines {
         }
     }
 
-    /// Returns the token that will probably get this lock next, once.
-    pub(in crate::lease) fn take_successor(&self, key: &str) -> Option<String> {
-        self.0.locked().get(key)?.first()?.line.successor.locked().take()
+    /// Wakes the caller that will probably get this lock next, if there is one.
+    pub(in crate::lease) fn wake_successor(&self, key: &str) {
+        self.0.locked().get(key).into_iter().flatten().for_each(|counted| counted.line.state.locked().wake_successor());
     }
 
     /// Wakes the caller that polls for this lock, if there is one.
@@ -127,8 +124,19 @@ impl Member<'_> {
         self.place.line.pace.locked()
     }
 
-    pub(super) fn set_successor(&self, token: &str) {
-        *self.place.line.successor.locked() = Some(token.to_owned());
+    /// Records that the caller is first in the only server's queue.
+    pub(super) fn become_successor(&self) {
+        self.state().set_successor(self.place.arrival);
+    }
+
+    /// Whether [`Lines::wake_successor`] has woken this caller since the last call.
+    pub(super) fn take_turn(&self) -> bool {
+        self.state().take_turn(self.place.arrival)
+    }
+
+    /// Like [`Member::forget_entry`], for a caller that is leaving the queue. The next one will then probably be first in its place.
+    pub(super) fn give_up_entry(&self, server: usize) {
+        self.state().give_up_entry(self.place.arrival, server);
     }
 
     /// Whether other callers of this client wanted the lock earlier.

@@ -19,6 +19,9 @@ pub(super) struct LineState {
     callers: BTreeMap<Arrival, Caller>,
     servers: Vec<ServerView>,
     last_round: LastRound,
+    /// The caller that is expected to get the lock next, and the one that a release has woken for that.
+    successor: Option<Arrival>,
+    turn: Option<Arrival>,
 }
 
 struct Caller {
@@ -155,6 +158,26 @@ impl LineState {
             Some(_) => {}
             None => self.wake_earliest(),
         }
+    }
+
+    pub(super) fn give_up_entry(&mut self, arrival: Arrival, server: usize) {
+        self.forget_entry(arrival, server);
+        if self.successor == Some(arrival) {
+            self.successor = self.servers[server].first().map(|next| next.arrival);
+        }
+    }
+
+    pub(super) fn set_successor(&mut self, arrival: Arrival) {
+        self.successor = Some(arrival);
+    }
+
+    pub(super) fn wake_successor(&mut self) {
+        self.turn = self.successor.take();
+        self.turn.and_then(|arrival| self.callers.get(&arrival)).inspect(|caller| caller.waker.notify_one());
+    }
+
+    pub(super) fn take_turn(&mut self, arrival: Arrival) -> bool {
+        self.turn.take_if(|turn| *turn == arrival).is_some()
     }
 
     pub(super) fn record_result(

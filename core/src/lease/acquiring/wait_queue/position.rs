@@ -23,7 +23,8 @@ const MAX_STAGGERED: u32 = 20;
 const REQUEUE_TTL: Duration = Duration::from_secs(5);
 
 impl QueuedAcquire<'_> {
-    /// Leaves the checks to the next waiter where we have a grant, and takes over what the line knows about the other servers.
+    /// Leaves the checks to the next waiter where we have a grant, and takes over what the line knows about the other servers
+    /// and about this client's own releases.
     pub(super) fn update_line(&mut self) {
         for (server, entry) in self.entries.iter_mut().enumerate() {
             if entry.has_grant() {
@@ -31,6 +32,10 @@ impl QueuedAcquire<'_> {
             } else if let Some(result) = self.line.standing(server).last_result {
                 entry.share_result(result);
             }
+        }
+        let entry = &mut self.entries[0];
+        if self.line.take_turn() && entry.state == State::Queued && entry.can_send() {
+            (entry.is_woken, entry.next_check) = (true, Some(Instant::now()));
         }
     }
 
@@ -60,7 +65,7 @@ impl QueuedAcquire<'_> {
                 if !entry.can_send() || entry.state != State::Queued {
                     continue;
                 }
-                self.line.forget_entry(server);
+                self.line.give_up_entry(server);
             } else if entry.can_send() && connection.is_some() && connection != entry.sent_on {
                 // Every waiter asks on a new connection.
                 self.line.forget_entry(server);
@@ -241,7 +246,7 @@ impl QueuedAcquire<'_> {
     /// costs one request.
     fn record_being_next(&self) {
         if self.keys.mode == Mode::Exclusive && matches!(&self.client.backends[..], [only] if only.is_pipelined()) {
-            self.line.set_successor(&self.token);
+            self.line.become_successor();
         }
     }
 
