@@ -5,6 +5,7 @@ QUICK = $(if $(filter file,$(origin PROFILE)),ci,$(PROFILE))
 
 .PHONY: demo
 demo: ## show four languages sharing one lock while servers crash; writes target/demo/timeline.svg
+	$(REQUIRE_PLAIN_PATH)
 	@$(MAKE) demo-run PROFILE=$(QUICK)
 
 .PHONY: demo-run

@@ -8,6 +8,7 @@ fmt: ## format the Rust code
 lint: test-lint ## check formatting, clippy, ruff, oxlint, types and the project rules
 .PHONY: test-lint
 test-lint: setup-sqlite lint-python lint-node ## the same as lint
+	$(REQUIRE_GIT)
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	@! grep -E '^[a-z][a-z0-9-]*:' Makefile make/*.mk | grep -v ' ## ' || { echo "these targets need a description for make help"; exit 1; }

@@ -4,14 +4,21 @@
 build: ## build everything (PROFILE=release or ci)
 	cargo build --profile $(PROFILE) --workspace $(RING)
 
-# The files in the folders $(1), without tests, hidden files and build output. A source archive has no git to ask.
+# Ends a `find`. make cannot name a file with a space or a colon, such as an editor's or Windows's copy.
+PRINT_FILES := ! -type d ! -path '*[ :]*' -print
+
+# The files in the folder $(1), without tests, hidden files and build output such as the copied licences. A source archive has no git to ask.
 NOT_SOURCES := tests node_modules __pycache__ *.so *.node *.node.new *.tgz *.whl
-sources = $(shell find $(1) \( -name '.*' $(NOT_SOURCES:%=-o -name '%') \) -prune -o ! -type d ! -path '* *' -print)
+files = $(filter-out $(1)/LICENSE-%,$(shell find $(1) \( -name '.*' $(NOT_SOURCES:%=-o -name '%') \) -prune -o $(PRINT_FILES)))
+# `sources` adds a stamp for each folder that is named after its list of files, so that deleting or renaming one counts as a change.
+stamped = $(2) $(TARGET)/sources/$(1)/$(firstword $(shell echo '$(sort $(subst ',,$(2)))' | cksum))
+sources = $(foreach folder,$(1),$(call stamped,$(folder),$(call files,$(folder))))
+$(TARGET)/sources/%:
+	@mkdir -p $(@D) && rm -f $(@D)/* && touch $@
 
 # A package is rebuilt only if its sources have changed, because concurrent parts of `make test` share it.
-CORE := Cargo.toml Cargo.lock $(shell find core cli workspace-hack -type f)
-# The build copies the licences there.
-NODE_SOURCES := $(filter-out bindings-node/LICENSE-%,$(call sources,bindings-node))
+CORE := Cargo.toml Cargo.lock $(shell find core cli workspace-hack $(PRINT_FILES))
+NODE_SOURCES := $(call sources,bindings-node)
 
 .PHONY: wheel
 wheel: $(DIST)/.wheel ## build the Python wheel into target/dist/PROFILE

@@ -7,6 +7,10 @@ ALL_GROUPS := redis sqlite tls databases curator java cxx libuv cmake go php val
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)
 	$(SETUP) $(ALL_GROUPS)
 
+# The demo and the tests pass absolute paths through make and the shell. These two checks fail before anything is compiled.
+REQUIRE_PLAIN_PATH = @[[ $$PWD != *[[:space:]\(\)\'\"\&\;]* ]] || { echo "$@ needs a folder without spaces, quotes or parentheses in its path: $$PWD" >&2; exit 1; }
+REQUIRE_GIT = @[ -e .git ] || { echo "$@ needs a git clone. In a source archive, run make test" >&2; exit 1; }
+
 # As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
 setup-%:
 	$(SETUP) $*

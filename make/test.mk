@@ -44,11 +44,13 @@ check: setup-redis ## run a quick check of the core: lint, unit tests and the sc
 
 .PHONY: test
 test: ## run the quick tests, and print the counts
+	$(REQUIRE_PLAIN_PATH)
 	@rm -rf $(LOGS)
 	@$(MAKE) test-parts PARTS='$(ALL_FAST)'
 
 .PHONY: ci ci-checks
 ci: ## run what every change must pass: `make test`, lint, Java's quick tests and the comparisons with released commits
+	$(REQUIRE_GIT)
 	@failed=0; $(MAKE) test || failed=1; $(MAKE) ci-checks || failed=1; exit $$failed
 
 ci-checks: ## run what `make ci` adds to `make test` (internal)

@@ -16,8 +16,9 @@ def tree(tmp_path_factory):
     """Returns a copy in which both packages are up to date."""
     folder = tmp_path_factory.mktemp("source")
     shutil.copytree(ROOT, folder, ignore=shutil.ignore_patterns(".*", "target", "tests", "node_modules", "*.node"), dirs_exist_ok=True)
-    for stamp in ["target/tools/.made", *PACKAGES.values()]:
+    for stamp in ["target/tools/.made", *PACKAGES.values(), "target/sources/bindings-python/0", "target/sources/bindings-node/0"]:
         touch(folder / stamp)
+    make(folder, "--touch", *PACKAGES.values())
     for path in folder.rglob("*"):
         os.utime(path, (BUILT_AT, BUILT_AT))
     return folder
@@ -28,9 +29,13 @@ def touch(path):
     path.touch()
 
 
-def is_outdated(tree, stamp):
+def make(tree, *arguments):
     environment = os.environ | {"MAKEFLAGS": ""}
-    done = subprocess.run(["make", "--question", "PROFILE=ci", stamp], cwd=tree, env=environment, capture_output=True, text=True, check=False)
+    return subprocess.run(["make", "PROFILE=ci", *arguments], cwd=tree, env=environment, capture_output=True, text=True, check=False)
+
+
+def is_outdated(tree, stamp):
+    done = make(tree, "--question", stamp)
     assert done.stderr == ""
     return done.returncode == 1
 
@@ -44,6 +49,8 @@ def is_outdated(tree, stamp):
         ("bindings-python/src/lib.rs", ["wheel"]),
         ("bindings-node/index.js", ["npm"]),
         ("bindings-node/index copy.js", []),
+        ("bindings-node/index.js:Zone.Identifier", []),
+        ("core/src/lib copy.rs", []),
         ("bindings-python/tests/test_new.py", []),
         ("bindings-python/python/quorlock/__pycache__/__init__.pyc", []),
         ("bindings-node/node_modules/other/index.js", []),
@@ -52,7 +59,25 @@ def is_outdated(tree, stamp):
     ],
 )
 def test_only_an_edit_of_its_sources_rebuilds_a_package(tree, edited, rebuilt):
+    is_new = not (tree / edited).exists()
     touch(tree / edited)
     outdated = [name for name, stamp in PACKAGES.items() if is_outdated(tree, stamp)]
     os.utime(tree / edited, (BUILT_AT, BUILT_AT))
+    if is_new:
+        (tree / edited).unlink()
     assert outdated == rebuilt
+
+
+@pytest.mark.parametrize(("package", "source"), [("wheel", "bindings-python/python/quorlock/sql.py"), ("npm", "bindings-node/cli.js")])
+def test_a_deleted_source_rebuilds_its_package(tree, tmp_path, package, source):
+    (tree / source).rename(tmp_path / "deleted")
+    outdated = [name for name, stamp in PACKAGES.items() if is_outdated(tree, stamp)]
+    (tmp_path / "deleted").rename(tree / source)
+    assert outdated == [package]
+
+
+def test_an_unsuitable_folder_is_refused_before_any_build(tree, tmp_path):
+    assert "ci needs a git clone" in make(tree, "ci").stderr
+    download = shutil.copytree(tree, tmp_path / "quorlock (1)")
+    for target in ("demo", "test"):
+        assert f"{target} needs a folder without spaces" in make(download, target).stderr
