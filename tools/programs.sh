@@ -7,6 +7,13 @@ packages+=(mariadb-server) # for its ed25519 plugin
 packages+=(galera-4)
 mkdir -p "$1"
 cd "$1"
-download() { apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}"; }
-download || { $([ "$(id -u)" = 0 ] || echo sudo) apt-get update -qq && download; }
+options=(-qq -o APT::Sandbox::User="$(id -un)")
+if ! apt-get "${options[@]}" download "${packages[@]}" 2>/dev/null; then
+    # The machine's package lists are old or deleted, and only root can update those.
+    mkdir -p .apt/lists/partial
+    options+=(-o Dir::State::Lists="$PWD/.apt/lists" -o Dir::Cache="$PWD/.apt")
+    apt-get "${options[@]}" update 2>/dev/null || true
+    apt-get "${options[@]}" download "${packages[@]}"
+    rm -rf .apt
+fi
 for package in *.deb; do dpkg -x "$package" . && rm "$package"; done

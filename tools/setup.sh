@@ -74,6 +74,7 @@ done
 echo "== setup: apt-get install$missing"
 sudo=
 [ "$(id -u)" = 0 ] || sudo=sudo
+[ -z "$sudo" ] || command -v sudo >/dev/null || { echo "setup: sudo is missing, so ask an administrator to install those packages" >&2; exit 1; }
 
 # Debian starts and enables the service of a package that it installs. The machine has no such server yet, or it would not be missing.
 services=
