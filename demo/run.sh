@@ -26,6 +26,8 @@ export PKG_CONFIG_PATH=$prefix/lib/pkgconfig
 cc -std=c11 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/c/worker.c" \
   $(pkg-config --cflags --libs quorlock sqlite3) -Wl,-rpath,"$(pkg-config --variable=libdir quorlock)"
 
+# cargo would compile SQLite's bindings again for another search path.
+export -n PKG_CONFIG_PATH
 echo "demo: the Rust worker, by cargo"
 cargo build --quiet --profile "$profile" --manifest-path "$here/rust/Cargo.toml" --target-dir "$root/target"
 
