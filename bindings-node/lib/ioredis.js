@@ -79,18 +79,35 @@ function readIoredis(client) {
   return { nodes: [{ host, port }], path, db, username, password, tls, keyPrefix }
 }
 
-/** Matches the source of a retry strategy that gives up at once, such as `() => null`. Calling it could log, or end the process. */
-const neverRetries = /^[^{]*?(=>\s*(null|undefined|false)|\{\s*(return( null| undefined| false)?;?\s*)?\})$/
+const [checkInterval, maxTimeout] = [100, 2 ** 31 - 1]
 
 /** About how many ms the client keeps a command while its server is down, assuming ioredis's own delays. @param {any} client */
 function outageOf(client) {
   const { enableOfflineQueue, retryStrategy, clusterRetryStrategy, maxRetriesPerRequest = 20, commandTimeout } = optionsOf(client)
   const strategy = client.isCluster ? clusterRetryStrategy : retryStrategy
-  if (!enableOfflineQueue || client.status === 'end' || typeof strategy !== 'function' || neverRetries.test(String(strategy))) return 0
+  if (!enableOfflineQueue || client.status === 'end' || typeof strategy !== 'function') return 0
   const retries = typeof maxRetriesPerRequest === 'number' && maxRetriesPerRequest >= 0 ? maxRetriesPerRequest : Infinity
   // Each delay is 50 ms longer than the last, up to 2 s.
   const rising = Math.min(retries, 40)
   return Math.min(25 * rising * (rising + 1) + 2000 * (retries - rising), commandTimeout > 0 ? commandTimeout : Infinity)
 }
 
-module.exports = { customization, isIoredis, outageOf, patch, readIoredis }
+/**
+ * Calls `giveUp` once all clients would have dropped a command that they got now, but not before `least` ms. They may be closed meanwhile, or
+ * have a retry strategy that `outageOf` cannot foresee. Returns the function that stops watching.
+ * @param {any[]} clients @param {number} least @param {number} requestTimeout @param {() => void} giveUp
+ */
+function watchRetries(clients, least, requestTimeout, giveUp) {
+  const [began, before] = [performance.now(), clients.map((client) => client.retryAttempts)]
+  const hasGivenUp = (/** @type {any} */ client, /** @type {number} */ i) => {
+    // The server of a client that has not tried to reconnect may only be slow.
+    const isOverdue = client.retryAttempts > 0 || performance.now() > began + least + requestTimeout
+    const retries = optionsOf(client).maxRetriesPerRequest ?? Infinity
+    return isOverdue && (client.status === 'end' || client.manuallyClosing || (retries >= 0 && client.retryAttempts - before[i] > retries))
+  }
+  const check = () => (clients.every(hasGivenUp) ? giveUp() : (timer = setTimeout(check, checkInterval)))
+  let timer = setTimeout(check, Math.min(least + checkInterval, maxTimeout))
+  return () => clearTimeout(timer)
+}
+
+module.exports = { customization, isIoredis, outageOf, patch, readIoredis, watchRetries }

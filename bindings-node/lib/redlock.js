@@ -4,8 +4,8 @@
 const { EventEmitter } = require('node:events')
 const native = require('./native.js')
 const { port, run } = require('./calls.js')
-const { invalid, invalidSecret, orThrow } = require('./error.js')
-const { isIoredis, outageOf, readIoredis } = require('./ioredis.js')
+const { invalid, invalidSecret, orThrow, QuorlockError } = require('./error.js')
+const { isIoredis, outageOf, readIoredis, watchRetries } = require('./ioredis.js')
 const { Lease, markInUse } = require('./lease.js')
 const { check, is } = require('./options.js')
 const { common, optionsOf, urlOf } = require('./redis_settings.js')
@@ -21,6 +21,9 @@ const usual = { driftFactor: 0.01, retryCount: 10, retryDelay: 200, retryJitter:
 const serverTimeout = 2000
 const noQuorum = 'The operation was unable to achieve a quorum during its retry window.'
 const year = 365 * 24 * 3600 * 1000
+// A call without a timeout outlasts an outage of this length, even if its clients do not.
+const endlessWaitOutage = 30_000
+const clientGaveUp = { code: 'QUORLOCK_UNAVAILABLE', kind: 'unavailable', message: 'the Redis client is closed or has stopped retrying', servers: [] }
 
 class ResourceLockedError extends Error {
   name = 'ResourceLockedError'
@@ -289,17 +292,23 @@ class Redlock extends EventEmitter {
     const all = merged(this.settings, settings)
     const pause = meanPause(all)
     const wait = all.retryCount === -1 || all.retryCount * pause > year ? Infinity : all.retryCount * pause
-    const outage = Math.min(Math.max(0, ...[...this.clients].filter(isIoredis).map(outageOf)), year)
+    const clients = [...this.clients].filter(isIoredis)
+    const outage = Math.min(Math.max(0, ...clients.map(outageOf)), year)
     const lock = orThrow(native.plainLock(keys, wait, all.retryDelay, outage))
     // Each acquire is probed, because a prefix can depend on the resource or the current tenant.
     if ((verb === 'acquire' || verb === 'lease') && [...this.clients].some(reasonToProbe)) await this.#probe(resources[0], wait, outage)
     const began = performance.now()
+    const [retrying, least] = [new AbortController(), wait === Infinity ? endlessWaitOutage : wait]
+    const stopWatching = outage > least ? watchRetries(clients, least, serverTimeout, () => retrying.abort()) : undefined
     try {
-      return await run(this, (/** @type {number} */ number) => lock[verb](number, ...args))
-    } catch (/** @type {any} */ error) {
+      return await run(this, (/** @type {number} */ number) => lock[verb](number, ...args), stopWatching && retrying.signal)
+    } catch (/** @type {any} */ failure) {
+      const error = retrying.signal.aborted ? QuorlockError.from(clientGaveUp) : failure
       // redlock would have tried once after each pause.
       const retries = Math.floor(Math.min(performance.now() - began, wait) / Math.max(pause, 1))
       throw this.#translated(error, resources, retries)
+    } finally {
+      stopWatching?.()
     }
   }
 

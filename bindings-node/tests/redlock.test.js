@@ -285,9 +285,26 @@ test("the time for an outage follows the client's settings", () => {
   assert.deepEqual(retrying.map(outage), [10_500, 43_000, Infinity, 300, 10_500])
   assert.equal(outage({ retryStrategy: (times) => (times > 100 ? null : 50) }), 10_500)
   assert.equal(outageOf(new Cluster([], { lazyConnect: true })), 10_500)
-  const strategies = [null, () => null, () => {}, function () { return null }].map((retryStrategy) => ({ retryStrategy }))
-  for (const options of [{ maxRetriesPerRequest: 0 }, { enableOfflineQueue: false }, ...strategies]) assert.equal(outage(options), 0)
+  for (const options of [{ maxRetriesPerRequest: 0 }, { enableOfflineQueue: false }, { retryStrategy: null }]) assert.equal(outage(options), 0)
 })
+
+for (const [reason, options] of Object.entries({
+  'is closed': { maxRetriesPerRequest: null },
+  'never retries': { maxRetriesPerRequest: null, retryStrategy: () => null },
+  'stops retrying': { maxRetriesPerRequest: null, retryStrategy: (times) => (times > 3 ? null : 50) },
+  'has used its retries early': { maxRetriesPerRequest: 200, retryStrategy: () => 1 },
+})) {
+  test(`the retries in an outage end when the client ${reason}`, async (t) => {
+    const bed = await testbed(t)
+    const client = disconnectAfter(t, new Redis(bed.urls[0], options))
+    const redlock = new ours.default([client], noRetry)
+    const lock = await redlock.acquire(['a'], minute)
+    await bed.ask('kill 0')
+    const calls = [redlock.acquire(['b'], minute), lock.release()].map((call) => assert.rejects(call, ours.ExecutionError))
+    if (reason === 'is closed') await until(() => client.status === 'reconnecting').then(() => client.disconnect())
+    await Promise.all(calls)
+  })
+}
 
 test('an error includes its cause', async (t) => {
   const bed = await testbed(t)
