@@ -34,6 +34,16 @@ def test_a_custom_token_is_released_after_an_outage(r, url, bed, pool):
     assert released.result() is None and not r.exists("job")
 
 
+def test_a_custom_token_is_released_at_maxmemory(r):
+    assert (lock := Lock(r, "job")).acquire(token="shared")
+    r.config_set("maxmemory", 1)
+    try:
+        lock.release()
+    finally:
+        r.config_set("maxmemory", 0)
+    assert not r.exists("job")
+
+
 def test_a_late_release_leaves_the_lock_of_a_worker_with_the_same_token(r, url, bed, pool):
     lock = Lock(redis.from_url(bed.ask("proxy", 0), retry=Retry(ConstantBackoff(1), 30)), "job", timeout=1.5, thread_local=False)
     assert lock.acquire(token="shared")

@@ -108,8 +108,11 @@ impl PlainLock {
 
     /// Returns the retries of a call that has already seen an outage for `elapsed`.
     fn retry<'a>(&self, client: &'a ClientState, elapsed: Duration) -> Retry<'a> {
-        let limit = if let Wait::For(timeout) = self.settings.wait { timeout } else { self.settings.ttl };
-        Retry::new(client, Wait::For(limit.max(self.outage).saturating_sub(elapsed)), Duration::ZERO)
+        Retry::new(client, Wait::For(self.retry_time().saturating_sub(elapsed)), Duration::ZERO)
+    }
+
+    fn retry_time(&self) -> Duration {
+        self.outage.max(if let Wait::For(timeout) = self.settings.wait { timeout } else { self.settings.ttl })
     }
 
     /// Acquires the lock as a lease that is renewed automatically. Errors and cancel safety are as for
@@ -290,7 +293,9 @@ impl PlainLock {
     ) -> Result<()> {
         let (retry, ttl, mut attempts) = (self.retry(client, Duration::ZERO), self.settings.ttl, 0);
         let (generated, started) = (TentativeToken::new(client, keys, ttl), client.clock.now());
-        let request = Rewrite { keys, old: token, new: generated.token.as_bytes(), ttl: Some(ttl), fence };
+        // If the process dies between the two steps, nobody can release the lock. So it lasts only as long as the retries.
+        let remaining = Some(self.retry_time().max(MIN_INITIAL_TTL).min(ttl));
+        let request = Rewrite { keys, old: token, new: generated.token.as_bytes(), ttl: remaining, fence };
         let replace = || {
             attempts += 1;
             let is_retry = attempts > 1;

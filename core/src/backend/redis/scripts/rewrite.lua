@@ -6,5 +6,11 @@ local owner = redis.call('GET', lock_key)
 if owner ~= old_token and owner ~= new_token then return 0 end
 if fence and redis.call('GET', fence_key) ~= fence then return 3 end
 if owner ~= old_token then return 2 end
-if ttl_ms == '0' then redis.call('SET', lock_key, new_token) else redis.call('SET', lock_key, new_token, 'PX', ttl_ms) end
+if ttl_ms == '0' then
+  redis.call('SET', lock_key, new_token)
+else
+  -- A release must work at maxmemory, where the server refuses SET only as a script's first write.
+  redis.call('PEXPIRE', lock_key, ttl_ms)
+  redis.call('SET', lock_key, new_token, 'PX', ttl_ms)
+end
 return 1
