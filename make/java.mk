@@ -3,7 +3,7 @@
 MAVEN := mvn --batch-mode --no-transfer-progress -f bindings-java/pom.xml
 QUIET_MAVEN := $(MAVEN) -Dorg.slf4j.simpleLogger.defaultLogLevel=warn
 JAVA_BUILD := $(TARGET)/java/build
-JAVA_SOURCES := $(shell find bindings-java -type f -not -path '*/src/test/*')
+JAVA_SOURCES := $(call stamped,bindings-java,$(shell find bindings-java ! -path '*/src/test/*' $(PRINT_FILES)))
 JAVA_NATIVES = $(TARGET)/java/natives/$(PROFILE)
 
 define build_java_native

@@ -61,7 +61,7 @@ cli: ## build the `quorlock` command as a static binary into target/dist/PROFILE
 	install -D $(BUILT)/quorlock $(DIST)/quorlock
 
 # This builds nothing after `make clib`, because root usually has no cargo.
-$(BUILT)/libquorlock.so: $(CORE) $(shell find bindings-c/src bindings-c/build.rs bindings-c/Cargo.toml -type f)
+$(BUILT)/libquorlock.so: $(CORE) $(shell find bindings-c/src bindings-c/build.rs bindings-c/Cargo.toml $(PRINT_FILES))
 	@$(MAKE) clib
 
 .PHONY: install

@@ -51,6 +51,8 @@ def is_outdated(tree, stamp):
         ("bindings-node/index copy.js", []),
         ("bindings-node/index.js:Zone.Identifier", []),
         ("core/src/lib copy.rs", []),
+        ("bindings-c/src/lib.rs:Zone.Identifier", []),
+        ("bindings-java/pom.xml:Zone.Identifier", []),
         ("bindings-python/tests/test_new.py", []),
         ("bindings-python/python/quorlock/__pycache__/__init__.pyc", []),
         ("bindings-node/node_modules/other/index.js", []),
