@@ -189,7 +189,10 @@ impl<'a> QueuedAcquire<'a> {
     }
 
     pub(super) fn into_lease(mut self, name: &str, Claim { fence, started, deadline }: Claim) -> Lease {
-        self.line.pace().record_move(Instant::now());
+        // A caller that has found the lock free shows nothing about the queue.
+        if self.count(|entry| entry.was_busy) > 0 {
+            self.line.pace().record_move(Instant::now());
+        }
         self.line.pace().record_holder(None, Instant::now());
         self.overtime = None;
         let may_hold = self.entries.iter_mut().map(|entry| std::mem::take(&mut entry.needs_release)).collect();
