@@ -1,7 +1,7 @@
 //! The guarantees of a lease.
 
 use super::{Rules, Trace, Verdict, can_coexist, ensure};
-use crate::clock::{Clock, MS, Us};
+use crate::clock::{Clock, MS, SECOND, Us};
 use crate::faults::Kind;
 use crate::history::{Call, End, Event, Guarantee, Mode, Name, Token};
 use crate::plan::{CLOCK_LEAD, Workload};
@@ -223,6 +223,13 @@ fn fences_ignore_a_fast_clock(trace: &Trace) -> Verdict {
     Ok(())
 }
 
+/// A connection that ends at once counts as a failed dial. After six in a row, the backoff can outlast the shortest TTL.
+fn is_backing_off(trace: &Trace, process: usize, at: Us) -> bool {
+    let is_reset =
+        |event: &Event| matches!(event, Event::Fault(it) if it.kind == Kind::Disconnect && it.process == process);
+    trace.events().filter(|(when, event)| (at - 3 * SECOND / 2..at).contains(when) && is_reset(event)).count() >= 6
+}
+
 /// A holder is notified at its deadline at the latest, and loses nothing without a fault.
 pub fn loss_notification(trace: &Trace) -> Verdict {
     let mut deadlines = BTreeMap::new();
@@ -243,7 +250,9 @@ pub fn loss_notification(trace: &Trace) -> Verdict {
                     "loss notification: call {call} is not notified that its lease ended at {deadline}"
                 );
                 ensure!(
-                    how != End::Lost || trace.excused(Guarantee::Renewal, record.requested_at, at),
+                    how != End::Lost
+                        || trace.excused(Guarantee::Renewal, record.requested_at, at)
+                        || is_backing_off(trace, record.process, at),
                     at,
                     "renewal: call {call} loses its lease"
                 );

@@ -89,9 +89,17 @@ fn frozen_waiters(trace: &Trace) -> Verdict {
     Ok(())
 }
 
-/// A database reserves nothing for a notified waiter. If that knows of fewer permits, others may fill them before it arrives.
+/// A database reserves nothing for a notified waiter. If that knows of fewer permits, others may fill them before it arrives. So may an
+/// earlier waiter that knows of fewer, which it was allowed to overtake.
 fn may_be_displaced(trace: &Trace, record: &CallRecord) -> bool {
-    trace.plan.database.is_some() && trace.unknown_permits(record).is_some_and(|unknown| unknown != Mode::Permits(0))
+    let knows_fewer = |it: &CallRecord| trace.unknown_permits(it).is_some_and(|unknown| unknown != Mode::Permits(0));
+    let was_served_first = |it: &&CallRecord| {
+        it.ended.is_some()
+            && it.requested_at <= record.requested_at
+            && (record.requested_at..=record.returned_at).contains(&it.returned_at)
+    };
+    trace.plan.database.is_some()
+        && (knows_fewer(record) || trace.calls.values().filter(was_served_first).any(knows_fewer))
 }
 
 /// Waiters are served in FIFO order. On a quorum the clients' clocks define the order.
