@@ -227,7 +227,7 @@ fn fences_ignore_a_fast_clock(trace: &Trace) -> Verdict {
 fn is_backing_off(trace: &Trace, process: usize, at: Us) -> bool {
     let is_reset =
         |event: &Event| matches!(event, Event::Fault(it) if it.kind == Kind::Disconnect && it.process == process);
-    trace.events().filter(|(when, event)| (at - 3 * SECOND / 2..at).contains(when) && is_reset(event)).count() >= 6
+    trace.events().filter(|(when, event)| (at - 3 * SECOND..at).contains(when) && is_reset(event)).count() >= 6
 }
 
 /// A holder is notified at its deadline at the latest, and loses nothing without a fault.
