@@ -196,6 +196,7 @@ def test_closing_the_client_inside_the_block_does_not_wait_for_it(drain, connect
     assert balance(other) == 1
 
 
+@pytest.mark.slow  # Only the slow tests install the Node.js drivers.
 @on_both
 def test_node(database_url, other, start, tmp_path):
     start("node", shutil.copy(HERE / "release_after_claim.mjs", tmp_path), database_url).exits()
