@@ -39,7 +39,8 @@ KNOWN_EXCEPTIONS = {
         "quorlock::Lock::try_acquire changed from `async fn",
     ],
     # Not a break: Java makes every class in an interface public, but no program can name the package-private `Entities`.
-    ("java", "ad2fd6ce"): ["quorlock.spring.boot.Entities$OtherProvider "],
+    # Nor is a new element of an annotation, if it has a default. Only a class that implements the annotation would notice.
+    ("java", "ad2fd6ce"): ["quorlock.spring.boot.Entities$OtherProvider ", "quorlock.spring.boot.WithLock releaseAfterClaim:"],
     # Not a break: the class is still a named tuple with the same fields, through a private base class.
     ("python", "e481ad6"): ["ServerStatus: Base class was removed"],
     # Not a break: node:sqlite's DatabaseSync is now recognized by `open`, which it has in more versions of Node.js.
