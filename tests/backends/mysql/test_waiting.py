@@ -61,3 +61,24 @@ def test_standbys_make_room_for_a_waiter_and_still_take_over(server, connect, en
         eventually(lambda: sum(leader.inspect(name).waiters for name in names) == 8)
         assert all(term.release() for term in terms)
         assert all(campaign.result().release() for campaign in campaigns)
+
+
+@pytest.mark.slow
+def test_a_later_call_does_not_overtake_the_waiters_that_await_a_login(bed, proxy_url, connect, pool):
+    bed.ask("proxy-set", 0, "delay=60")
+    client, order = connect(proxy_url), []
+    holder = client.acquire("job", wait=60)
+
+    def take_turns(caller):
+        for _ in range(3):
+            with client.lock("job", wait=120):
+                order.append(caller)
+
+    callers = [pool.submit(take_turns, caller) for caller in range(8)]
+    observer = connect()
+    eventually(lambda: observer.inspect("job").waiters >= 3)
+    assert holder.release()
+    for caller in callers:
+        caller.result()
+    # Only the one waiter whose login has started can be overtaken.
+    assert len(set(order[:7])) == 7, order

@@ -64,6 +64,11 @@ struct Connections {
     pool: Arc<Pool>,
     slots: Arc<Semaphore>,
     spares: Mutex<Vec<(Connection, Instant)>>,
+    spare_added: Notify,
+    /// Hands out connections in order of arrival. Otherwise a new waiter would take a spare one, and overtake those that await a login.
+    turn: tokio::sync::Mutex<()>,
+    /// Held during a login. The next waiter still takes a spare connection meanwhile, because a login can hang.
+    logging_in: tokio::sync::Mutex<()>,
     /// Allows one interrupt at a time, so that the pool stays available for calls.
     interrupting: tokio::sync::Mutex<()>,
 }
@@ -107,9 +112,10 @@ struct QueueTask {
 
 impl Queue {
     pub(super) fn new(database: Arc<Database>, node: Node, pool: Arc<Pool>) -> Queue {
-        let (slots, spares, interrupting) =
-            (Arc::new(Semaphore::new(MAX_CONNECTIONS)), Mutex::default(), Default::default());
-        let connections = Arc::new(Connections { database, node, pool, slots, spares, interrupting });
+        let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let (spares, spare_added, turn, logging_in, interrupting) = Default::default();
+        let connections =
+            Arc::new(Connections { database, node, pool, slots, spares, spare_added, turn, logging_in, interrupting });
         Queue { connections, waiters: Mutex::default(), holders: Mutex::default(), backlogs: Mutex::default() }
     }
 
@@ -288,15 +294,25 @@ impl Connections {
     }
 
     async fn connection(&self) -> DbResult<Connection> {
-        if let Some((spare, _)) = self.spares.locked().pop() {
-            return Ok(spare);
-        }
+        let turn = self.turn.lock().await;
+        let _logging_in = loop {
+            if let Some((spare, _)) = self.spares.locked().pop() {
+                return Ok(spare);
+            }
+            tokio::select! {
+                biased;
+                () = self.spare_added.notified() => {}
+                guard = self.logging_in.lock() => break guard,
+            }
+        };
+        drop(turn);
         let settings = format!(", wait_timeout = {}", self.idle_timeout().as_secs());
         Connection::open_optional(&self.database, self.node, &settings).await
     }
 
     fn keep_spare(self: &Arc<Self>, connection: Connection) {
         self.spares.locked().push((connection, Instant::now()));
+        self.spare_added.notify_one();
         let connections = Arc::downgrade(self);
         self.database.endpoint.process.spawn(async move {
             sleep(SPARE_TTL).await;
