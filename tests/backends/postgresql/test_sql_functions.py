@@ -19,7 +19,7 @@ pytestmark = on_backends("postgresql")
 Connect = Callable[..., quorlock.Client]
 Session = psycopg.Connection[Any]
 CLIENT = "c" * 32
-CLIENTS = [str(number) * 32 for number in range(6)]
+CLIENTS = [f"{number:02}" * 16 for number in range(60)]
 EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
 SECOND = 1_000_000
 FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/formats/2/postgresql.sql").read_text()
@@ -97,6 +97,30 @@ def test_earlier_holders_are_not_scanned_again(session: Session, connect: Connec
     assert min(counts[40:]) < 10, counts
 
 
+@pytest.mark.parametrize("ticket", [0, None], ids=["joining", "not_joining"])
+def test_an_attempt_reads_the_long_queue_of_a_full_lock_twice(session: Session, connect: Connect, ticket: int | None) -> None:
+    install(connect)
+    assert sum(bool(take(session, str(number), (1, 2))[0]) for number in range(100)) == 2
+    counter = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'places'"
+    with session.transaction():
+        session.execute("SET LOCAL enable_seqscan = off")
+        before = value(session, counter)
+        assert take(session, "last", (1, 2), ticket)[:2] == (None, 98)
+        assert (value(session, counter) - before) // 100 == 2
+
+
+def test_the_long_queue_of_a_dead_client_does_not_block_an_attempt(session: Session, connect: Connect, url: str) -> None:
+    install(connect)
+    dead = "d" * 32
+    assert take(session, "holder")[0]
+    with psycopg.connect(url, autocommit=True) as listener:
+        listener.execute(f"SELECT pg_advisory_lock_shared(hashtextextended('{dead}', 1))")
+        assert not any(take(session, str(number), client=dead)[0] for number in range(30))
+        assert release(session, "holder")[0] and not take(session, "early", ticket=None)[0]
+        listener.execute("SELECT pg_advisory_unlock_all()")
+    assert take(session, "late", ticket=None)[0]
+
+
 def test_a_queue_keeps_its_order_through_the_upgrade_from_schema_version_2(session: Session, connect: Connect) -> None:
     # The functions of the first two versions are the same.
     session.execute(FIRST_SCHEMA)
@@ -104,13 +128,20 @@ def test_a_queue_keeps_its_order_through_the_upgrade_from_schema_version_2(sessi
     fence = take(session, "first")[0]
     assert not take(session, "second")[0] and release(session, "first")[0]
     assert connect().try_acquire("job") is None
-    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 4"
+    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 5"
     assert take(session, "second")[0] > fence
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("demands", [[EXCLUSIVE, EXCLUSIVE, READER], [(1, 3), (2, 3), (3, 3), (1, 2), (2, 5)]], ids=["rw_lock", "semaphore"])
-def test_the_functions_behave_like_those_of_schema_version_1(session: Session, connect: Connect, demands: list[tuple[int, int]]) -> None:
+@pytest.mark.parametrize("clients", [6, 60])
+@pytest.mark.parametrize(
+    "demands",
+    [[EXCLUSIVE, EXCLUSIVE, READER], [(1, 3), (1, 3), (2, 3)], [(1, 3), (2, 3), (3, 3), (1, 2), (2, 5)]],
+    ids=["rw_lock", "semaphore", "mixed_limits"],
+)
+def test_the_functions_behave_like_those_of_schema_version_1(
+    session: Session, connect: Connect, demands: list[tuple[int, int]], clients: int
+) -> None:
     """Each waiter has its own client, because the waiters of one client now keep and lose their rows together."""
     events: list[object] = []
 
@@ -121,10 +152,10 @@ def test_the_functions_behave_like_those_of_schema_version_1(session: Session, c
         session.execute(f"CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ {clock} $$")
         session.execute("DELETE FROM quorlock.places; DELETE FROM quorlock.names")
         rng, now = random.Random(1), 1000 * SECOND
-        for _ in range(300):
-            now += rng.choice([1, 1, SECOND, 4 * SECOND])
+        for _ in range(200 + 20 * clients):
+            now += rng.choice([1, 1, 6 * SECOND // clients, 24 * SECOND // clients])
             session.execute(f"SET test.now = {now}")
-            number = rng.randrange(6)
+            number = rng.randrange(clients)
             demand = demands[number % len(demands)]
             name = f"{number}{'r' if demand == READER else ''}"
             ticket = rng.choice([0, 0, 0, None, now - 10 * SECOND])

@@ -7,7 +7,7 @@ use crate::options::Role;
 use crate::runtime::events;
 
 /// The version that `schema.sql` installs. This client works with every version.
-const CURRENT: u64 = 4;
+const CURRENT: u64 = 5;
 /// From this version on, the check of one waiter keeps all rows of its client.
 pub(super) const WITH_LINES: u64 = 4;
 /// Reads only the catalogs, which needs no permission. The second column says whether this user may upgrade.

@@ -38,7 +38,7 @@ BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('quorlock schema', 2));
   SELECT r.* INTO creator FROM pg_namespace n JOIN pg_roles r ON r.oid = n.nspowner WHERE n.nspname = 'quorlock';
   SELECT c.oid INTO installed FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'quorlock' AND c.relname = 'places';
-  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 4 THEN
+  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 5 THEN
     RAISE duplicate_object USING MESSAGE = 'the schema quorlock is up to date';
   END IF;
   PERFORM set_config('quorlock.is_new', (installed IS NULL)::text, true);
@@ -62,7 +62,7 @@ BEGIN
   CREATE INDEX ON quorlock.kept (ends);
 END $$;
 
-COMMENT ON TABLE quorlock.places IS 'quorlock schema version 4';
+COMMENT ON TABLE quorlock.places IS 'quorlock schema version 5';
 
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
@@ -163,28 +163,42 @@ DECLARE
   now bigint := enter(k);
   me places;
   last bigint;
+  earlier bigint;
+  next_expiry bigint;
+  is_full boolean := false;
 BEGIN
-  -- The caller's row if it has one, and otherwise the last in the queue.
-  SELECT * INTO me FROM places WHERE key = k ORDER BY token = t DESC, ticket DESC LIMIT 1;
+  SELECT * INTO me FROM places WHERE key = k AND token = t;
   last := me.ticket;
-  IF me.token IS DISTINCT FROM t THEN
-    me := (k, t, weighs, knows, coalesce(nullif(stay, 0), greatest(now, last + 1)), NULL, now, what, false);
+  IF NOT FOUND THEN
+    me := (k, t, weighs, knows, nullif(stay, 0), NULL, now, what, false);
   ELSIF me.fence IS NULL AND stay IS NOT NULL THEN
     -- One waiter of each client asks at least every 10 s, for all of them. Rows are forgotten after 30.
     got := 0;
     UPDATE places SET ends = now + 30000000
       WHERE key = k AND fence IS NULL AND NOT called AND ends < now + 20000000 AND left(token, 32) = left(t, 32);
   END IF;
+  -- Under overload, most requests join or leave the long queue of a lock that is full with holders and live, notified waiters.
+  -- Nobody can be admitted then, so this one scan gives the reply. Checks, releases and short queues still delete dead waiters.
+  IF got IS NULL AND me.fence IS NULL AND NOT me.called AND (last IS NOT NULL OR EXISTS (SELECT FROM places WHERE key = k)) THEN
+    SELECT max(ticket), count(*) FILTER (WHERE fence IS NULL AND NOT called AND (ticket < me.ticket) IS NOT FALSE), min(ends),
+        count(*) > 16 AND bool_and(room = me.room) AND me.room <= coalesce(sum(weight) FILTER (WHERE fence IS NOT NULL
+          OR (called AND (ticket < me.ticket) IS NOT FALSE AND NOT pg_try_advisory_xact_lock(hashtextextended(left(token, 32), 1)))), 0)
+      INTO last, earlier, next_expiry, is_full FROM places WHERE key = k;
+  END IF;
+  me.ticket := coalesce(me.ticket, greatest(now, last + 1));
   -- In the handoff of an exclusive lock (weight 2^32), there is nobody else to wake.
   IF last IS NOT NULL AND me.fence IS NULL AND NOT (me.called AND me.weight >= 4294967296 AND fits(me)) THEN
-    PERFORM wake(k, now, claim, false);
-    IF NOT fits(me) THEN
+    IF NOT is_full THEN PERFORM wake(k, now, claim, false); END IF;
+    IF is_full OR NOT fits(me) THEN
       IF stay IS NOT NULL THEN
         me.ends := now + 30000000;
         INSERT INTO places SELECT (me).* ON CONFLICT (key, token) DO UPDATE SET ends = me.ends, called = false;
       END IF;
-      SELECT count(*) FILTER (WHERE fence IS NULL AND NOT called AND ticket < me.ticket), me.ticket, least(min(ends) - now, 10000000)
-        INTO ahead, number, ask_in FROM places WHERE key = k;
+      IF NOT is_full THEN
+        SELECT count(*) FILTER (WHERE fence IS NULL AND NOT called AND ticket < me.ticket), min(ends)
+          INTO earlier, next_expiry FROM places WHERE key = k;
+      END IF;
+      SELECT earlier, me.ticket, least(next_expiry - now, 10000000) INTO ahead, number, ask_in;
       PERFORM durable(false);
       RETURN;
     END IF;
