@@ -62,8 +62,9 @@ test-traffic: $(OUTSIDE_NEEDS) mysql-servers ## the part of test-backends that n
 	$(PYTEST) -n 0 --timeout 240 $(TRAFFIC)
 
 .PHONY: test-backends test-cli test-integrations
-test-backends: $(BACKENDS_NEED) test-traffic ## test locks on PostgreSQL, MySQL, etcd and ZooKeeper, with faults
+test-backends: $(BACKENDS_NEED) ## test locks on PostgreSQL, MySQL, etcd and ZooKeeper, with faults
 	$(PYTEST_SUITES) tests/backends
+	@$(MAKE) test-traffic
 
 test-cli: $(CLI_NEEDS) ## test the `quorlock` command: the static binary, and those of the wheel and the npm package
 	@$(MAKE) cli PROFILE=ci

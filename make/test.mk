@@ -21,14 +21,16 @@ INSTALLING := faults c-slow compatibility-slow java demo examples recipes bench 
 # These have no deadlines.
 COMPUTING := sim mutants platforms default-features docs git-url workflows dependencies compatibility-rust packages release
 PACKAGING := cross-build windows-build
-# Valgrind, overloaded locks and dozens of servers need the whole machine.
-HEAVY := c-leaks traffic operations
+# Valgrind and dozens of servers need the whole machine.
+HEAVY := c-leaks operations
+# Overloaded locks need that too, and no compiler in the background.
+ALONE := traffic
 # These run what PACKAGING has built.
 PORTS := portable musl windows-run arm64
 
 ALL_FAST := $(CORE_PARTS) $(FAST) $(TIMING)
 ALL_CI := $(STATIC) $(CI_TESTS)
-ALL_SLOW := $(SLOW) $(INSTALLING) $(COMPUTING) $(PACKAGING) $(HEAVY) $(PORTS)
+ALL_SLOW := $(SLOW) $(INSTALLING) $(COMPUTING) $(PACKAGING) $(HEAVY) $(ALONE) $(PORTS)
 ALL_PARTS := $(ALL_FAST) $(ALL_CI) $(ALL_SLOW)
 UNKNOWN_PARTS = $(filter-out $(ALL_PARTS),$(PARTS))
 lane = "$(filter $(PARTS),$(1))"
@@ -80,7 +82,7 @@ test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
 	  --then $(call lane,$(SLOW)) $(call lane,$(INSTALLING) $(SLOW)) --idle $(call lane,$(PACKAGING)) \
 	  --then $(call lane,$(HEAVY)) \
 	  --then $(call two_lanes,$(PORTS)) \
-	  --alone $(call lane,$(TIMING))
+	  --alone $(call lane,$(TIMING) $(ALONE))
 
 # These tests mostly sleep, so two languages run at a time.
 .PHONY: test-timing
