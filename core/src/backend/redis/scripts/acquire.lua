@@ -64,10 +64,13 @@ if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) en
 if owner == token then
   local fence = tonumber(redis.call('GET', fence_key) or '') or next_fence(fence_key, proposal_us, ttl_ms)
   if type(fence) == 'table' then return fence end
-  store_label()
+  if label ~= '' then store_label() end
   redis.call('PEXPIRE', lock_key, math.max(redis.call('PTTL', lock_key), ttl_ms))
-  redis.pcall('ZREM', queue_key, token)
-  redis.call('DEL', handoff_key)
+  -- As in claim.lua, a handoff has left neither a queue entry nor the previous label.
+  if redis.call('DEL', handoff_key) == 0 then
+    if label == '' then redis.call('DEL', label_key) end
+    redis.pcall('ZREM', queue_key, token)
+  end
   return {1, fence}
 end
 
