@@ -9,7 +9,7 @@ use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::rng::{Rng, SystemRng};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB versions report `OFF` instead of 0.
 pub(super) const WRITABLE: &str =
@@ -67,14 +67,22 @@ impl Connection {
     }
 
     /// Opens an additional connection, unless the node is in its login backoff. `settings` are additional assignments for SET, each
-    /// preceded by a comma.
-    pub(super) async fn open_optional(database: &Database, node: Node, settings: &str) -> DbResult<Connection> {
+    /// preceded by a comma. Logins run one at a time, so `guard` is dropped and the next one may start before SET is sent.
+    pub(super) async fn open_optional(
+        database: &Database,
+        node: Node,
+        settings: &str,
+        guard: impl Send,
+    ) -> DbResult<Connection> {
         let open = async {
             let mut connection = Connection::log_in(database, node, settings).await?;
-            connection.probe("FALSE").await?;
-            connection.send_pending().await.map(|()| connection)
+            connection.probe("FALSE").await.map(|_| connection)
         };
-        database.backoff(node).attempt_optional(open).await
+        let mut connection = database.backoff(node).attempt_optional(open).await?;
+        drop(guard);
+        let limit = database.abandon_after();
+        timeout(limit, connection.send_pending()).await.map_err(|_| BackendError::timed_out(limit))??;
+        Ok(connection)
     }
 
     async fn log_in(database: &Database, node: Node, settings: &str) -> DbResult<Connection> {

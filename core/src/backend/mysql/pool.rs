@@ -180,7 +180,7 @@ impl Pool {
     }
 
     async fn run_extra_connection(self: Arc<Self>) {
-        let opened = Connection::open_optional(&self.database, self.node, "").await;
+        let opened = Connection::open_optional(&self.database, self.node, "", ()).await;
         self.state.locked().is_growing = false;
         if let Ok(connection) = opened {
             self.checkin(connection);
