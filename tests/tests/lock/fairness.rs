@@ -5,8 +5,8 @@ use crate::support::waiters::{
     queue_up_process, token_at,
 };
 use crate::support::{assert_no_keys_remain, client, urls};
-use quorlock_tests::ms;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use quorlock_tests::{eventually, ms};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 #[test]
 fn waiters_of_all_processes_are_served_in_fifo_order() {
@@ -91,24 +91,26 @@ fn a_holder_that_reacquires_immediately_does_not_starve_a_waiter() {
         let one = client(urls(servers));
         // The waiter uses the same client first, and then another one.
         for other in [one.clone(), client(urls(servers))] {
-            let (cycles, stop) = (AtomicU32::new(0), AtomicBool::new(false));
+            // A client has no place in the queue while it connects.
+            assert!(other.lock("a").acquire().unwrap().release().unwrap());
+            let cycles = AtomicU32::new(0);
             std::thread::scope(|scope| {
-                scope.spawn(|| {
-                    while !stop.load(Ordering::SeqCst) {
-                        let lease = one.lock("a").acquire().unwrap();
-                        cycles.fetch_add(1, Ordering::SeqCst);
-                        std::thread::sleep(ms(50));
+                let waiter = scope.spawn(|| {
+                    eventually("the holder has started", || cycles.load(Ordering::SeqCst) > 0);
+                    for round in 0..10 {
+                        let before = cycles.load(Ordering::SeqCst);
+                        let lease = other.lock("a").wait(ms(20_000)).acquire().unwrap();
+                        let after = cycles.load(Ordering::SeqCst);
+                        assert!(after <= before + 2, "round {round}: {} cycles", after - before);
                         assert!(lease.release().unwrap());
                     }
                 });
-                for round in 0..10 {
-                    let before = cycles.load(Ordering::SeqCst);
-                    let lease = other.lock("a").wait(ms(20_000)).acquire().unwrap();
-                    let after = cycles.load(Ordering::SeqCst);
-                    assert!(after <= before + 2, "round {round}: {} cycles", after - before);
+                while !waiter.is_finished() {
+                    let lease = one.lock("a").acquire().unwrap();
+                    cycles.fetch_add(1, Ordering::SeqCst);
+                    std::thread::sleep(ms(50));
                     assert!(lease.release().unwrap());
                 }
-                stop.store(true, Ordering::SeqCst);
             });
         }
         assert_no_keys_remain(servers);
