@@ -172,7 +172,7 @@ impl Record {
 
 /// How many later calls may overtake a waiter: each other process once, plus some that lost their place with a
 /// connection.
-const MAX_OVERTAKES: usize = 40;
+pub const MAX_OVERTAKES: usize = 40;
 
 fn too_many(spans: &[Span]) -> Vec<String> {
     // Starts sort before ends, so spans that touch count as overlapping.

@@ -7,7 +7,7 @@
 mod judge;
 mod worker;
 
-use judge::{Event, Fault, Record};
+use judge::{Event, Fault, MAX_OVERTAKES, Record};
 use quorlock_tests::{Process, Server, boot_time, eventually, leftover_keys, ms};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -88,7 +88,12 @@ fn sabotage(seed: u64) -> bool {
     assert!(!has_only_expired_holders(server, expired), "it has a holder");
     run.start("cheat");
     run.start("all");
-    std::thread::sleep(ms(1500));
+    eventually("both workers have done enough", || {
+        let record = Record { events: run.events(), faults: Vec::new(), left: Vec::new() };
+        // The first and the last call may not count as overtakes.
+        let cheats = record.count("found", "");
+        cheats >= 2 && record.count("wait", "reader") + record.count("wait", "writer") > MAX_OVERTAKES + 2
+    });
     let mut record = run.end();
     // Adds a waiter that starved while others were served.
     let (at, worker) = (record.events[0].at, usize::MAX);
