@@ -85,6 +85,30 @@ fn a_connection_that_stops_answering_is_replaced_after_two_seconds() {
     });
 }
 
+/// Pauses a client during an acquire that it starts after `fault`.
+async fn paused_acquire(fault: impl Fn(&Process)) -> quorlock::Result<bool> {
+    let (client, _lease) = holder().await;
+    advance(secs(2)).await;
+    fault(&client);
+    let call = client.spawn(client.lock("b").try_acquire());
+    advance(ms(100)).await;
+    client.pause(secs(3));
+    call.await.map(|lease| lease.is_some())
+}
+
+#[test]
+fn a_paused_call_replaces_a_connection_that_does_not_answer() {
+    database_cases([Sql], async || assert!(paused_acquire(|client| client.lose_replies()).await.unwrap()));
+}
+
+#[test]
+fn a_paused_call_reports_that_a_frozen_server_did_not_answer() {
+    database_cases([Sql], async || {
+        let error = paused_acquire(|_| server(0).freeze(secs(10))).await.unwrap_err().to_string();
+        assert!(error.contains("not connected within 1000 ms; before that, no answer within 1000 ms"), "{error}");
+    });
+}
+
 #[test]
 fn a_lease_moves_to_the_other_host_after_a_failover() {
     database_cases([Hosts, Name, Proxy], async || {

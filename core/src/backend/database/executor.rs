@@ -241,12 +241,16 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Runs a job within its timeout, and once more if its connection breaks.
     async fn call(self: &Arc<Self>, job: &Job<S>) -> DbResult<Output> {
-        let mut resent = false;
+        let mut first_cause: Option<String> = None;
         loop {
+            let resent = first_cause.is_some();
             match self.send(job, resent).await {
                 Ok(Ok(output)) => return Ok(output),
-                Ok(Err(error)) if error.code.is_empty() && !resent => resent = true,
-                Ok(Err(error)) | Err(error) => {
+                Ok(Err(error)) if error.code.is_empty() && !resent => first_cause = Some(error.cause),
+                Ok(Err(mut error)) | Err(mut error) => {
+                    // After a pause of this process, a connection may be abandoned before the call's own timeout.
+                    let unanswered = first_cause.filter(|cause| cause.starts_with("no answer") && !error.maybe_applied);
+                    error.cause.extend(unanswered.map(|cause| format!("; before that, {cause}")));
                     return Err(BackendError { maybe_applied: error.maybe_applied || resent, ..error });
                 }
             }
