@@ -9,7 +9,7 @@ use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::rng::{Rng, SystemRng};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB versions report `OFF` instead of 0.
 pub(super) const WRITABLE: &str =
@@ -67,22 +67,19 @@ impl Connection {
     }
 
     /// Opens an additional connection, unless the node is in its login backoff. `settings` are additional assignments for SET, each
-    /// preceded by a comma. Logins run one at a time, so `guard` is dropped and the next one may start before SET is sent.
+    /// preceded by a comma. If the node is known to be direct, SET shares the probe's round trip.
     pub(super) async fn open_optional(
         database: &Database,
         node: Node,
         settings: &str,
-        guard: impl Send,
+        is_direct: bool,
     ) -> DbResult<Connection> {
         let open = async {
-            let mut connection = Connection::log_in(database, node, settings).await?;
-            connection.probe("FALSE").await.map(|_| connection)
+            let mut connection = Connection { is_direct, ..Connection::log_in(database, node, settings).await? };
+            connection.probe("FALSE").await?;
+            connection.send_pending().await.map(|()| connection)
         };
-        let mut connection = database.backoff(node).attempt_optional(open).await?;
-        drop(guard);
-        let limit = database.abandon_after();
-        timeout(limit, connection.send_pending()).await.map_err(|_| BackendError::timed_out(limit))??;
-        Ok(connection)
+        database.backoff(node).attempt_optional(open).await
     }
 
     async fn log_in(database: &Database, node: Node, settings: &str) -> DbResult<Connection> {
@@ -115,7 +112,7 @@ impl Connection {
         let facts = format!(
             "SELECT {WRITABLE}, CONNECTION_ID() = {id}, @@global.log_bin AND @@session.binlog_format = 'STATEMENT', {extra}"
         );
-        let facts = self.wire.query(&facts).await?.rows;
+        let facts = if self.is_direct { self.send(&facts).await? } else { self.wire.query(&facts).await? }.rows;
         check_writable(facts.first(), 0)?;
         (self.is_direct, self.replicates_statements) = (facts[0].is_true(1), facts[0].is_true(2));
         Ok(facts[0].is_true(3))

@@ -243,7 +243,7 @@ impl DatabaseSession for MySql {
     }
 
     async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
-        let mut connection = Connection::open_optional(&self.database, node, "", ()).await?;
+        let mut connection = Connection::open_optional(&self.database, node, "", false).await?;
         connection.query(SERVER_ID).await?.rows.first().map(|row| row.get(0)).transpose()
     }
 

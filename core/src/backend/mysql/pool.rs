@@ -23,6 +23,8 @@ const SHRINK_AFTER: Duration = Duration::from_secs(2);
 pub(super) struct Pool {
     database: Arc<Database>,
     node: Node,
+    /// As the first connection has found.
+    pub is_direct: bool,
     /// One permit for each idle connection. The semaphore is closed when a connection breaks.
     available: Semaphore,
     state: Mutex<State>,
@@ -75,9 +77,9 @@ fn broken() -> BackendError {
 
 impl Pool {
     pub(super) fn new(database: Arc<Database>, node: Node, first: Connection, deferred: Vec<String>) -> Arc<Pool> {
-        let idle = vec![(first, Instant::now())];
+        let (is_direct, idle) = (first.is_direct, vec![(first, Instant::now())]);
         let state = State { idle, count: 1, is_growing: false, is_checking: false, extras: Vec::new(), deferred };
-        Arc::new(Pool { database, node, available: Semaphore::new(1), state: Mutex::new(state) })
+        Arc::new(Pool { database, node, is_direct, available: Semaphore::new(1), state: Mutex::new(state) })
     }
 
     pub(super) async fn rows(self: &Arc<Self>, query: &str) -> DbResult<Vec<Row>> {
@@ -180,7 +182,7 @@ impl Pool {
     }
 
     async fn run_extra_connection(self: Arc<Self>) {
-        let opened = Connection::open_optional(&self.database, self.node, "", ()).await;
+        let opened = Connection::open_optional(&self.database, self.node, "", self.is_direct).await;
         self.state.locked().is_growing = false;
         if let Ok(connection) = opened {
             self.checkin(connection);

@@ -295,7 +295,7 @@ impl Connections {
 
     async fn connection(&self) -> DbResult<Connection> {
         let turn = self.turn.lock().await;
-        let logging_in = loop {
+        let _logging_in = loop {
             if let Some((spare, _)) = self.spares.locked().pop() {
                 return Ok(spare);
             }
@@ -307,7 +307,7 @@ impl Connections {
         };
         drop(turn);
         let settings = format!(", wait_timeout = {}", self.idle_timeout().as_secs());
-        Connection::open_optional(&self.database, self.node, &settings, logging_in).await
+        Connection::open_optional(&self.database, self.node, &settings, self.pool.is_direct).await
     }
 
     fn keep_spare(self: &Arc<Self>, connection: Connection) {
