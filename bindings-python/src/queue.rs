@@ -16,7 +16,7 @@ use pyo3::prelude::*;
 use quorlock::bridge::{Completions, EventLoop, Here, Task};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 /// A call's result as a Rust value. Calling it converts the result to a Python value or exception.
 pub type Completion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
@@ -26,7 +26,7 @@ pub type Completion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 pub struct Queue {
     here: Here,
     next_id: AtomicU64,
-    completions: Arc<Completions<(u64, Completion)>>,
+    completions: Arc<Completions<u64>>,
     calls: Arc<Calls>,
     descriptor: Option<i32>,
     event_loop: OnceLock<Option<EventLoop>>,
@@ -38,6 +38,8 @@ type Calls = Mutex<HashMap<u64, Pending>>;
 struct Pending {
     future: Py<PyAny>,
     task: Option<Task>,
+    /// It is kept here, so that cancelling the call releases a lease even if the loop never runs again.
+    result: Arc<Mutex<Option<Completion>>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -46,14 +48,18 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The sender of one call's result.
 pub struct Reply {
-    completions: Arc<Completions<(u64, Completion)>>,
+    completions: Arc<Completions<u64>>,
     id: u64,
+    result: Weak<Mutex<Option<Completion>>>,
 }
 
 impl Reply {
     /// Delivers the result. Any thread that runs the core may call this, because it is quick and never attaches.
     pub fn send(self, completion: Completion) {
-        self.completions.push((self.id, completion));
+        if let Some(result) = self.result.upgrade() {
+            *lock(&result) = Some(completion);
+            self.completions.push(self.id);
+        }
     }
 }
 
@@ -87,8 +93,10 @@ impl Queue {
     /// Registers `future` for an event that may never happen.
     pub fn watch(&self, future: Py<PyAny>) -> (Ticket, Reply) {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        lock(&self.calls).insert(id, Pending { future, task: None });
-        (Ticket { calls: self.calls.clone(), id }, Reply { completions: self.completions.clone(), id })
+        let result = Arc::default();
+        let reply = Reply { completions: self.completions.clone(), id, result: Arc::downgrade(&result) };
+        lock(&self.calls).insert(id, Pending { future, task: None, result });
+        (Ticket { calls: self.calls.clone(), id }, reply)
     }
 
     /// Returns the queue's loop, if that polls the servers itself.
@@ -96,9 +104,10 @@ impl Queue {
         self.event_loop.get()?.as_ref()
     }
 
-    fn settle(&self, py: Python<'_>, completions: impl Iterator<Item = (u64, Completion)>) -> PyResult<()> {
-        for (id, completion) in completions {
+    fn settle(&self, py: Python<'_>, ids: impl Iterator<Item = u64>) -> PyResult<()> {
+        for id in ids {
             let Some(pending) = lock(&self.calls).remove(&id) else { continue };
+            let Some(completion) = lock(&pending.result).take() else { continue };
             let future = pending.future.bind(py);
             if future.call_method0(intern!(py, "done"))?.is_truthy()? {
                 continue;
@@ -160,11 +169,10 @@ impl Drop for Queue {
             std::mem::forget((self.completions.clone(), self.calls.clone()));
             return;
         }
-        let completions = self.completions.close();
+        drop(self.completions.close());
         let calls = std::mem::take(&mut *lock(&self.calls));
         for task in calls.values().filter_map(|pending| pending.task.as_ref()) {
             task.cancel();
         }
-        drop((completions, calls));
     }
 }
