@@ -16,7 +16,7 @@ use pyo3::prelude::*;
 use quorlock::bridge::{Completions, EventLoop, Here, Task};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// A call's result as a Rust value. Calling it converts the result to a Python value or exception.
 pub type Completion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
@@ -32,14 +32,14 @@ pub struct Queue {
     event_loop: OnceLock<Option<EventLoop>>,
 }
 
-/// The pending calls. They contain Python objects, so only attached threads use them.
+/// The pending calls. They contain Python objects, so only attached threads add or remove one, and none is dropped under the mutex.
 type Calls = Mutex<HashMap<u64, Pending>>;
 
 struct Pending {
     future: Py<PyAny>,
     task: Option<Task>,
     /// It is kept here, so that cancelling the call releases a lease even if the loop never runs again.
-    result: Arc<Mutex<Option<Completion>>>,
+    result: Option<Completion>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -49,15 +49,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The sender of one call's result.
 pub struct Reply {
     completions: Arc<Completions<u64>>,
+    calls: Arc<Calls>,
     id: u64,
-    result: Weak<Mutex<Option<Completion>>>,
 }
 
 impl Reply {
     /// Delivers the result. Any thread that runs the core may call this, because it is quick and never attaches.
     pub fn send(self, completion: Completion) {
-        if let Some(result) = self.result.upgrade() {
-            *lock(&result) = Some(completion);
+        let mut calls = lock(&self.calls);
+        if let Some(pending) = calls.get_mut(&self.id) {
+            pending.result = Some(completion);
+            drop(calls);
             self.completions.push(self.id);
         }
     }
@@ -65,6 +67,7 @@ impl Reply {
 
 /// A handle for cancelling a pending call.
 pub struct Ticket {
+    here: Here,
     calls: Arc<Calls>,
     id: u64,
 }
@@ -72,7 +75,8 @@ pub struct Ticket {
 impl Ticket {
     /// Cancels the call and undoes its work. Its result is dropped, whether it has already arrived or not.
     pub fn cancel(&self) {
-        let pending = lock(&self.calls).remove(&self.id);
+        // In a forked child the call belongs to the parent, whose runtime thread may have held the mutex.
+        let pending = if self.here.lasts() { lock(&self.calls).remove(&self.id) } else { None };
         if let Some(Pending { task: Some(task), .. }) = &pending {
             task.cancel();
         }
@@ -93,10 +97,9 @@ impl Queue {
     /// Registers `future` for an event that may never happen.
     pub fn watch(&self, future: Py<PyAny>) -> (Ticket, Reply) {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let result = Arc::default();
-        let reply = Reply { completions: self.completions.clone(), id, result: Arc::downgrade(&result) };
-        lock(&self.calls).insert(id, Pending { future, task: None, result });
-        (Ticket { calls: self.calls.clone(), id }, reply)
+        let reply = Reply { completions: self.completions.clone(), calls: self.calls.clone(), id };
+        lock(&self.calls).insert(id, Pending { future, task: None, result: None });
+        (Ticket { here: self.here, calls: self.calls.clone(), id }, reply)
     }
 
     /// Returns the queue's loop, if that polls the servers itself.
@@ -107,7 +110,7 @@ impl Queue {
     fn settle(&self, py: Python<'_>, ids: impl Iterator<Item = u64>) -> PyResult<()> {
         for id in ids {
             let Some(pending) = lock(&self.calls).remove(&id) else { continue };
-            let Some(completion) = lock(&pending.result).take() else { continue };
+            let Some(completion) = pending.result else { continue };
             let future = pending.future.bind(py);
             if future.call_method0(intern!(py, "done"))?.is_truthy()? {
                 continue;
