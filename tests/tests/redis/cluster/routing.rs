@@ -192,14 +192,14 @@ fn handoffs_work_between_clients_of_different_nodes() {
         assert_eq!(unanswered, 0);
         assert!(held.iter().all(|lease| lease.release().unwrap()));
     });
-    let count = |command: &str| -> usize {
-        let is = |seen: &&quorlock_tests::RecordedCommand| seen.args[0].eq_ignore_ascii_case(command);
-        monitors.iter_mut().map(|monitor| monitor.commands().iter().filter(is).count()).sum()
+    // The waiters of the other locks check periodically, so their calls depend on the test's duration.
+    let is_for_job = |seen: &&quorlock_tests::RecordedCommand| {
+        seen.args[0].to_ascii_uppercase().starts_with("EVAL") && seen.args.iter().any(|arg| arg.contains("{job}"))
     };
-    let mut count = count;
-    let scripts = count("EVALSHA") + count("EVAL");
+    let scripts: usize = monitors.iter_mut().map(|monitor| monitor.commands().iter().filter(is_for_job).count()).sum();
+    assert!(scripts >= 3 * turns * 2, "the monitors saw only {scripts} calls");
     // Each turn is a try, a claim and a release. A duplicate message would cause an extra release.
-    assert!(scripts <= 3 * turns * 3 + 60, "{scripts} calls for {} handoffs", 3 * turns);
+    assert!(scripts <= 3 * turns * 3 + 30, "{scripts} calls for {} handoffs", 3 * turns);
 }
 
 #[test]
