@@ -25,7 +25,7 @@ PACKAGING := cross-build windows-build
 HEAVY := c-leaks operations
 # Overloaded locks need that too, and no compiler in the background.
 ALONE := traffic
-# These run what PACKAGING has built.
+# These run what PACKAGING has built. Each runs three suites at once, so two of them would starve the emulators.
 PORTS := portable musl windows-run arm64
 
 ALL_FAST := $(CORE_PARTS) $(FAST) $(TIMING)
@@ -81,7 +81,7 @@ test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
 	  --then $(call lane,$(CI_TESTS)) \
 	  --then $(call lane,$(SLOW)) $(call lane,$(INSTALLING) $(SLOW)) --idle $(call lane,$(PACKAGING)) \
 	  --then $(call lane,$(HEAVY)) \
-	  --then $(call two_lanes,$(PORTS)) \
+	  --then $(call lane,$(PORTS)) \
 	  --alone $(call lane,$(TIMING) $(ALONE))
 
 # These tests mostly sleep, so two languages run at a time.
