@@ -9,7 +9,8 @@ use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResu
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
 use crate::backend::request::Release;
-use crate::backend::supervisor::{admission::Lane, recent_releases, recent_releases::RecentReleases};
+use crate::backend::supervisor::admission::{Lane, Permit};
+use crate::backend::supervisor::{recent_releases, recent_releases::RecentReleases};
 use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, SystemClock};
@@ -122,6 +123,8 @@ pub(super) struct Executor<S> {
     connector_task: Mutex<Option<Task<()>>>,
     /// Keeps the operations of one token or key in order.
     order: WeakMap<tokio::sync::Mutex<()>>,
+    /// Held by the one ordinary operation that waits for a permit.
+    turnstile: tokio::sync::Mutex<()>,
     background_by_key: WeakMap<WaitGroup>,
     /// The calls that are past their timeout, and wait for a late result.
     pub late_calls: WaitGroup,
@@ -135,6 +138,7 @@ impl<S: DatabaseSession> Executor<S> {
             database,
             connector_task: Mutex::default(),
             order: WeakMap::default(),
+            turnstile: tokio::sync::Mutex::default(),
             background_by_key: WeakMap::default(),
             late_calls: WaitGroup::default(),
             recent_releases: Mutex::new(RecentReleases::new(1)),
@@ -282,7 +286,7 @@ impl<S: DatabaseSession> Executor<S> {
         }
         let order =
             self.order.get_or_default(if operation.token.is_empty() { &operation.key } else { &operation.token });
-        let turn = (order.lock_owned().await, self.connector.supervisor.admission.admit(lane).await);
+        let turn = (order.lock_owned().await, self.admit(lane).await);
         if !self.connector.supervisor.current().is_some_and(|current| Arc::ptr_eq(&current, &session)) {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }
@@ -322,6 +326,13 @@ impl<S: DatabaseSession> Executor<S> {
             }
             result => Ok(result),
         }
+    }
+
+    /// Lets urgent operations pass all waiting ordinary ones but the first. Under overload, they would outgrow their own lane, and each
+    /// handoff would wait as long as a new caller. Delaying new callers instead also keeps the server's queue short and cheap to read.
+    async fn admit(&self, lane: Lane) -> Permit {
+        let _first = if lane == Lane::Ordinary { Some(self.turnstile.lock().await) } else { None };
+        self.connector.supervisor.admission.admit(lane).await
     }
 
     /// Waits for an operation that has used half its timeout. Returns `None` if it is to be abandoned.
