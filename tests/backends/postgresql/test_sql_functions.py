@@ -22,6 +22,7 @@ CLIENT = "c" * 32
 CLIENTS = [f"{number:02}" * 16 for number in range(60)]
 EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
 SECOND = 1_000_000
+LEAVE = -1
 FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/formats/2/postgresql.sql").read_text()
 DROP_SCHEMA = "DROP SCHEMA IF EXISTS quorlock CASCADE"
 
@@ -97,16 +98,16 @@ def test_earlier_holders_are_not_scanned_again(session: Session, connect: Connec
     assert min(counts[40:]) < 10, counts
 
 
-@pytest.mark.parametrize("ticket", [0, None], ids=["joining", "not_joining"])
-def test_an_attempt_reads_the_long_queue_of_a_full_lock_twice(session: Session, connect: Connect, ticket: int | None) -> None:
+@pytest.mark.parametrize(("name", "ticket", "ahead", "scans"), [("new", 0, 98, 1), ("new", 2**60, 98, 1), ("new", None, 98, 1), ("2", LEAVE, 0, 2)])
+def test_the_long_queue_of_a_full_lock_is_read_once_to_join_and_twice_to_leave(session, connect, name, ticket, ahead, scans):
     install(connect)
     assert sum(bool(take(session, str(number), (1, 2))[0]) for number in range(100)) == 2
     counter = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'places'"
     with session.transaction():
         session.execute("SET LOCAL enable_seqscan = off")
         before = value(session, counter)
-        assert take(session, "last", (1, 2), ticket)[:2] == (None, 98)
-        assert (value(session, counter) - before) // 100 == 2
+        assert take(session, name, (1, 2), ticket)[:2] == (None, ahead)
+        assert (value(session, counter) - before) // 100 == scans
 
 
 def test_the_long_queue_of_a_dead_client_does_not_block_an_attempt(session: Session, connect: Connect, url: str) -> None:
@@ -128,7 +129,7 @@ def test_a_queue_keeps_its_order_through_the_upgrade_from_schema_version_2(sessi
     fence = take(session, "first")[0]
     assert not take(session, "second")[0] and release(session, "first")[0]
     assert connect().try_acquire("job") is None
-    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 5"
+    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 6"
     assert take(session, "second")[0] > fence
 
 
@@ -145,22 +146,30 @@ def test_the_functions_behave_like_those_of_schema_version_1(
     """Each waiter has its own client, because the waiters of one client now keep and lose their rows together."""
     events: list[object] = []
 
-    def history() -> list[object]:
+    def history(can_leave: bool) -> list[object]:
         """Run fixed pseudo-random operations on a fake clock, and return all replies, rows and notifications."""
         events.clear()
         clock = "SELECT current_setting('test.now')::bigint"
         session.execute(f"CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ {clock} $$")
         session.execute("DELETE FROM quorlock.places; DELETE FROM quorlock.names")
         rng, now = random.Random(1), 1000 * SECOND
-        for _ in range(200 + 20 * clients):
+        for _ in range(200 + 30 * clients):
             now += rng.choice([1, 1, 6 * SECOND // clients, 24 * SECOND // clients])
             session.execute(f"SET test.now = {now}")
             number = rng.randrange(clients)
             demand = demands[number % len(demands)]
             name = f"{number}{'r' if demand == READER else ''}"
-            ticket = rng.choice([0, 0, 0, None, now - 10 * SECOND])
+            ticket = rng.choice([0, 0, 0, 0, None, LEAVE, now - 10 * SECOND])
             client = CLIENTS[number]
-            first, *rest = release(session, name, client) if rng.random() < 0.35 else take(session, name, demand, ticket, client)
+            if rng.random() < 0.35:
+                first, *rest = release(session, name, client)
+            elif ticket != LEAVE or can_leave:
+                first, *rest = take(session, name, demand, ticket, client)
+            else:
+                with session.transaction():
+                    first, *rest = take(session, name, demand, None, client)
+                    if not first:
+                        release(session, name, client)
             # Every version reads a missing fence as 0.
             events.append((first or 0, *rest))
             events.append(session.execute("SELECT * FROM quorlock.places ORDER BY token").fetchall())
@@ -169,8 +178,8 @@ def test_the_functions_behave_like_those_of_schema_version_1(
     session.add_notify_handler(lambda notification: events.append(notification.payload))
     session.execute("".join(f"LISTEN quorlock_{client};" for client in CLIENTS) + "SET synchronous_commit = off")
     session.execute(FIRST_SCHEMA)
-    expected = history()
+    expected = history(can_leave=False)
     assert sum(isinstance(event, str) and event.endswith(" 0") for event in expected) > 10, "too few handoffs"
     install(connect)
     assert value(session, "SELECT obj_description('quorlock.places'::regclass)") is not None
-    assert history() == expected
+    assert history(can_leave=True) == expected

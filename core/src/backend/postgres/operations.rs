@@ -40,6 +40,8 @@ const SCAN_VALUES: &str =
 /// Both calls run under the key's advisory lock, which lasts until the commit. Every version of the schema has them.
 const TAKE_OR_LEAVE: &str = "SELECT *, CASE WHEN got IS NULL THEN quorlock.release($1, $2, 0, $8) END \
     FROM quorlock.take($1, $2, $3, $4, $5, $6, $7, $8)";
+/// Does the same with fewer scans of the queue, as the ticket of `take`.
+const LEAVE: i64 = -1;
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
 
@@ -207,8 +209,10 @@ impl DatabaseSession for PostgreSql {
         let Contender { key, token } = contender;
         let (demand, window) = (demand(token), self.claim_window());
         let (weight, capacity) = (number(demand.weight), number(demand.capacity));
-        let args = [bytes(key), text(token), weight, capacity, time(ttl), bytes(label), number(ticket), window];
-        let rows = if leaves { self.query(TAKE_OR_LEAVE, &args).await? } else { self.call("take", &args).await? };
+        let releases = leaves && self.schema_version < schema::WITH_LEAVE;
+        let stay: Argument = if leaves && !releases { (Box::new(LEAVE), Type::INT8) } else { number(ticket) };
+        let args = [bytes(key), text(token), weight, capacity, time(ttl), bytes(label), stay, window];
+        let rows = if releases { self.query(TAKE_OR_LEAVE, &args).await? } else { self.call("take", &args).await? };
         let [fence, ahead, assigned, retry_in] = [0, 1, 2, 3].map(|index| unsigned(rows.first(), index));
         Ok(match fence? {
             0 => {

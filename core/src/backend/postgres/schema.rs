@@ -7,9 +7,11 @@ use crate::options::Role;
 use crate::runtime::events;
 
 /// The version that `schema.sql` installs. This client works with every version.
-const CURRENT: u64 = 5;
+const CURRENT: u64 = 6;
 /// From this version on, the check of one waiter keeps all rows of its client.
 pub(super) const WITH_LINES: u64 = 4;
+/// From this version on, `take` can leave the queue.
+pub(super) const WITH_LEAVE: u64 = 6;
 /// Reads only the catalogs, which needs no permission. The second column says whether this user may upgrade.
 const VERSION: &str = "SELECT coalesce(substring(obj_description(c.oid, 'pg_class') FROM '^quorlock schema version ([0-9]{1,9})')::int8, 1), \
     pg_has_role(c.relowner, 'USAGE')::int4::int8 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \

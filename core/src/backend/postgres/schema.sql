@@ -16,8 +16,8 @@
 --   take, outdate, look, keep, keys   The operations acquire, next_fence, inspect, write and scan of DatabaseSession (database/session.rs).
 --   enter, fits, wake, lift, sweep    Helpers: serialize on a key, check admission, notify waiters, raise a fence, delete old rows.
 --   Parameters: k is the key, t the token, `weighs` the weight, `knows` the capacity, `what` a label or value, `claim` the claim window,
---     `stay` the ticket to queue with (0 for a new one, NULL not to queue), `rest` the lock delay, `giver` the previous owner's token,
---     `under` the lock that must be held, `lowest` the least fence to set, `below` the fence under which holders are removed,
+--     `stay` the ticket to queue with (0 for a new one, NULL not to queue, -1 to leave the queue), `rest` the lock delay, `giver` the previous
+--     owner's token, `under` the lock that must be held, `lowest` the least fence to set, `below` the fence under which holders are removed,
 --     and `tell_next` whether to notify a waiter that cannot be admitted yet.
 --   Results: `got` and `has` are a fence, `ahead` the number of earlier waiters, `number` the ticket, `ask_in` the time until the next
 --     attempt, `ours` whether the token holds the lock, `who` a token, and `lasts` the remaining time. Without a grant, `got` is 0 if the
@@ -38,7 +38,7 @@ BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('quorlock schema', 2));
   SELECT r.* INTO creator FROM pg_namespace n JOIN pg_roles r ON r.oid = n.nspowner WHERE n.nspname = 'quorlock';
   SELECT c.oid INTO installed FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'quorlock' AND c.relname = 'places';
-  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 5 THEN
+  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 6 THEN
     RAISE duplicate_object USING MESSAGE = 'the schema quorlock is up to date';
   END IF;
   PERFORM set_config('quorlock.is_new', (installed IS NULL)::text, true);
@@ -62,7 +62,7 @@ BEGIN
   CREATE INDEX ON quorlock.kept (ends);
 END $$;
 
-COMMENT ON TABLE quorlock.places IS 'quorlock schema version 5';
+COMMENT ON TABLE quorlock.places IS 'quorlock schema version 6';
 
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
@@ -103,6 +103,7 @@ END $$;
 
 -- Notifies each waiter that can be admitted, which then has the time `claim` to acquire, and tells the next one to check after that time.
 -- If both belong to one client, which may be dead, it tells a waiter of another too. Deletes the waiters whose client no longer listens.
+-- `now` is NULL if the caller has found that nobody can be admitted, and that all rows have the same capacity.
 CREATE OR REPLACE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell_next boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   p quorlock.places;
@@ -116,15 +117,15 @@ BEGIN
         PERFORM pg_notify('quorlock_' || left(p.token, 32), p.token || ' ' || claim / 1000);
         suspect := NULL;
       END IF;
-      EXIT WHEN stuck >= 4294967296 AND suspect IS NULL;
+      EXIT WHEN (stuck >= 4294967296 OR now IS NULL) AND suspect IS NULL;
       CONTINUE;
     END IF;
     IF pg_try_advisory_xact_lock(hashtextextended(left(p.token, 32), 1)) THEN
       DELETE FROM places WHERE key = k AND token = p.token;
     ELSIF p.called THEN
       previous := p;
-    -- The first condition saves the query if that waiter alone excludes this one.
-    ELSIF (previous.room >= p.room AND previous.weight + p.weight > p.room) IS NOT TRUE AND fits(p) THEN
+    -- The second condition saves the query if that waiter alone excludes this one.
+    ELSIF now IS NOT NULL AND (previous.room >= p.room AND previous.weight + p.weight > p.room) IS NOT TRUE AND fits(p) THEN
       previous := p;
       UPDATE places SET called = true, ends = now + claim WHERE key = k AND token = p.token;
       PERFORM pg_notify('quorlock_' || left(p.token, 32), p.token || ' 0');
@@ -160,32 +161,43 @@ CREATE OR REPLACE FUNCTION quorlock.take(k bytea, t text, weighs bigint, knows b
   OUT got bigint, OUT ahead bigint, OUT number bigint, OUT ask_in bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp SET enable_bitmapscan = off AS $$
 DECLARE
-  now bigint := enter(k);
+  leaves boolean := stay < 0;
+  now bigint;
   me places;
   last bigint;
   earlier bigint;
   next_expiry bigint;
   is_full boolean := false;
 BEGIN
+  stay := nullif(stay, -1);
+  -- This takes the advisory lock of `enter`, which is called only to reject the isolation level, or if a row may have expired.
+  IF current_setting('transaction_isolation') <> 'read committed' THEN PERFORM enter(k); END IF;
+  PERFORM pg_advisory_xact_lock(hashtextextended(encode(k, 'hex'), 0));
+  now := clock();
   SELECT * INTO me FROM places WHERE key = k AND token = t;
   last := me.ticket;
-  IF NOT FOUND THEN
-    me := (k, t, weighs, knows, nullif(stay, 0), NULL, now, what, false);
+  -- Under overload, most requests join or leave the long queue of a lock that is full with holders and live, notified waiters.
+  -- Nobody can be admitted then, so this one scan gives the reply. Checks, releases and short queues still delete dead waiters.
+  IF (CASE WHEN FOUND THEN stay IS NULL AND me.fence IS NULL AND NOT me.called ELSE EXISTS (SELECT FROM places WHERE key = k) END) THEN
+    me.ticket := coalesce(me.ticket, nullif(stay, 0));
+    SELECT max(ticket), count(*) FILTER (WHERE fence IS NULL AND NOT called AND (ticket < me.ticket) IS NOT FALSE), min(ends),
+        count(*) > 16 AND min(ends) > now AND bool_and(room = knows) AND knows <= coalesce(sum(weight) FILTER (WHERE fence IS NOT NULL
+          OR (called AND (ticket < me.ticket) IS NOT FALSE AND NOT pg_try_advisory_xact_lock(hashtextextended(left(token, 32), 1)))), 0)
+      INTO last, earlier, next_expiry, is_full FROM places WHERE key = k;
+  END IF;
+  IF last IS NOT NULL AND (next_expiry > now) IS NOT TRUE THEN
+    now := enter(k);
+    SELECT * INTO me FROM places WHERE key = k AND token = t;
+    IF NOT FOUND THEN SELECT max(ticket) INTO last FROM places WHERE key = k; END IF;
+  END IF;
+  IF me.token IS NULL THEN
+    me := (k, t, weighs, knows, coalesce(nullif(stay, 0), greatest(now, last + 1)), NULL, now, what, false);
   ELSIF me.fence IS NULL AND stay IS NOT NULL THEN
     -- One waiter of each client asks at least every 10 s, for all of them. Rows are forgotten after 30.
     got := 0;
     UPDATE places SET ends = now + 30000000
       WHERE key = k AND fence IS NULL AND NOT called AND ends < now + 20000000 AND left(token, 32) = left(t, 32);
   END IF;
-  -- Under overload, most requests join or leave the long queue of a lock that is full with holders and live, notified waiters.
-  -- Nobody can be admitted then, so this one scan gives the reply. Checks, releases and short queues still delete dead waiters.
-  IF got IS NULL AND me.fence IS NULL AND NOT me.called AND (last IS NOT NULL OR EXISTS (SELECT FROM places WHERE key = k)) THEN
-    SELECT max(ticket), count(*) FILTER (WHERE fence IS NULL AND NOT called AND (ticket < me.ticket) IS NOT FALSE), min(ends),
-        count(*) > 16 AND bool_and(room = me.room) AND me.room <= coalesce(sum(weight) FILTER (WHERE fence IS NOT NULL
-          OR (called AND (ticket < me.ticket) IS NOT FALSE AND NOT pg_try_advisory_xact_lock(hashtextextended(left(token, 32), 1)))), 0)
-      INTO last, earlier, next_expiry, is_full FROM places WHERE key = k;
-  END IF;
-  me.ticket := coalesce(me.ticket, greatest(now, last + 1));
   -- In the handoff of an exclusive lock (weight 2^32), there is nobody else to wake.
   IF last IS NOT NULL AND me.fence IS NULL AND NOT (me.called AND me.weight >= 4294967296 AND fits(me)) THEN
     IF NOT is_full THEN PERFORM wake(k, now, claim, false); END IF;
@@ -199,6 +211,10 @@ BEGIN
           INTO earlier, next_expiry FROM places WHERE key = k;
       END IF;
       SELECT earlier, me.ticket, least(next_expiry - now, 10000000) INTO ahead, number, ask_in;
+      IF leaves THEN
+        DELETE FROM places WHERE key = k AND token = t;
+        PERFORM wake(k, CASE WHEN NOT is_full THEN now END, claim, true);
+      END IF;
       PERFORM durable(false);
       RETURN;
     END IF;
