@@ -330,8 +330,9 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Lets urgent operations pass all waiting ordinary ones but the first. Under overload, they would outgrow their own lane, and each
     /// handoff would wait as long as a new caller. Delaying new callers instead also keeps the server's queue short and cheap to read.
+    /// A server that runs a client's requests concurrently gains nothing from this, and its reads would only get slower.
     async fn admit(&self, lane: Lane) -> Permit {
-        let _first = if lane == Lane::Ordinary { Some(self.turnstile.lock().await) } else { None };
+        let _first = if S::IS_PIPELINED && lane == Lane::Ordinary { Some(self.turnstile.lock().await) } else { None };
         self.connector.supervisor.admission.admit(lane).await
     }
 
