@@ -196,9 +196,9 @@ fn releases_pass_a_backlog_of_new_callers_on_a_database() {
     database_cases([Database::Sql], async || {
         let (client, mut leases) = (clients(1).await.remove(0), Vec::new());
         for number in 0..80 {
-            leases.push(client.lock(&format!("held/{number}")).acquire().await.unwrap());
+            leases.push(client.lock(format!("held/{number}")).acquire().await.unwrap());
         }
-        let _backlog: Vec<_> = (0..400).map(|n| client.spawn(client.lock(&format!("new/{n}")).acquire())).collect();
+        let _backlog: Vec<_> = (0..400).map(|n| client.spawn(client.lock(format!("new/{n}")).acquire())).collect();
         let start = Stopwatch::start();
         advance(ms(1)).await;
         let calls: Vec<_> = leases.into_iter().map(|it| client.spawn(async move { release(&it).await })).collect();
