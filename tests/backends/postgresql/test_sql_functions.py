@@ -85,6 +85,17 @@ def test_only_the_grant_of_a_handoff_waits_for_the_disk(session: Session, connec
         assert [commit_mode(*step) for step in steps] == ["on", "off", "off", "on", "off"]
 
 
+def test_acquire_and_release_take_the_same_advisory_lock(session, connect):
+    def locks_of(operation):
+        with session.transaction():
+            assert operation(session, "holder")[0]
+            return session.execute("SELECT classid, objid, mode FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()").fetchall()
+
+    install(connect)
+    (lock,) = locks_of(take)
+    assert locks_of(release) == [lock]
+
+
 def test_earlier_holders_are_not_scanned_again(session: Session, connect: Connect) -> None:
     def index_entries_read(name: str) -> int:
         counter = "SELECT pg_stat_get_xact_tuples_returned('quorlock.places_pkey'::regclass)"
