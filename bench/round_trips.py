@@ -236,12 +236,20 @@ def count_status(server: Server, trace: bool) -> int:
     return min(counts)
 
 
-def measure(backend: str, trace: bool) -> dict[str, float]:
+@contextlib.contextmanager
+def prepared(backend: str) -> Iterator[Server]:
     with contextlib.closing(SERVERS[backend]()) as server:
         # This client creates the schema and loads the scripts.
         subprocess.run([sys.executable, "-B", "-c", PAIR, server.url], input=b"job\n", stdout=subprocess.DEVNULL, check=True, timeout=TIMEOUT)
+        yield server
+
+
+def measure(backend: str, trace: bool) -> dict[str, float]:
+    with prepared(backend) as server:
         pairs = count_pairs(server, trace)
         handoffs = {"handoff": count_handoff(server, 4, trace), "local handoff": count_handoff(server, 1, trace)}
+    # The handoffs leave holders and waiters behind, which would add to the round trips of `status` until they expire.
+    with prepared(backend) as server:
         return {**pairs, "login": LOGIN[backend], **handoffs, "status": count_status(server, trace)}
 
 
