@@ -185,10 +185,9 @@ static inline quorlock_client *patient_client(const char *urls) {
     return client_with(urls, &options);
 }
 
-/* One for TTLs of 300 ms and more. */
+/* One for short TTLs. The default timeout allows them, and still waits for a late server. */
 static inline quorlock_client *quick_client(const char *urls) {
     quorlock_client_options options = QUORLOCK_CLIENT_OPTIONS_INIT;
-    options.server_timeout_ms = 150;
     return client_with(urls, &options);
 }
 

@@ -29,19 +29,20 @@ def url(bed: Bed) -> str:
 
 
 @pytest.fixture
-def server_timeout(request: pytest.FixtureRequest) -> float:
+def server_timeout(request: pytest.FixtureRequest) -> float | None:
     """On a busy machine a server may be late. A TTL is twice this at least, so tests of short ones are marked `quick`."""
-    return 0.1 if request.node.get_closest_marker("quick") else 1
+    quick = request.node.get_closest_marker("quick")
+    return quick.kwargs.get("server_timeout") if quick else 1
 
 
 @pytest.fixture
-def client(url: str, server_timeout: float) -> Iterator[quorlock.Client]:
+def client(url: str, server_timeout: float | None) -> Iterator[quorlock.Client]:
     with quorlock.Client(url, server_timeout=server_timeout) as client:
         yield client
 
 
 @pytest.fixture
-def other(url: str, server_timeout: float) -> Iterator[quorlock.Client]:
+def other(url: str, server_timeout: float | None) -> Iterator[quorlock.Client]:
     with quorlock.Client(url, server_timeout=server_timeout) as client:
         yield client
 
@@ -86,5 +87,5 @@ def fork() -> Iterator[Callable[[Callable[[], object]], int]]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "quick: its clients wait 100 ms for a server, so that a TTL can be 200 ms")
+    config.addinivalue_line("markers", "quick(server_timeout=None): its clients use this timeout; the default allows a TTL of 100 ms")
     config.addinivalue_line("filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning")

@@ -130,7 +130,7 @@ def test_locked_decorator(url: str, other: quorlock.Client, keys: Keys) -> None:
             await late()
         assert caught.value.result == 42
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_a_loss_cancels_the_block(bed: Bed, url: str) -> None:
@@ -152,7 +152,7 @@ def test_a_loss_cancels_the_block(bed: Bed, url: str) -> None:
                 await asyncio.sleep(10)
         assert bed.cmd(0, "GET", "lock:{b}") == "mine"
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_o07_the_blocks_own_error_wins(url: str) -> None:
@@ -175,7 +175,7 @@ def test_o07_the_blocks_own_error_wins(url: str) -> None:
         await asyncio.sleep(0.01)
         assert task.cancelling() == 0
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_o07_a_block_that_ends_before_it_hears_of_the_loss(url: str) -> None:
@@ -196,7 +196,7 @@ def test_o07_a_block_that_ends_before_it_hears_of_the_loss(url: str) -> None:
         assert result == 43
         await asyncio.sleep(0.01)
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_a_loss_in_a_generator_comes_out(url: str) -> None:
@@ -228,7 +228,7 @@ def test_a_loss_in_a_generator_comes_out(url: str) -> None:
                 await asyncio.sleep(10)
         assert time.monotonic() - begin < 5
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_somebody_elses_cancellation_goes_on(url: str) -> None:
@@ -265,7 +265,7 @@ def test_somebody_elses_cancellation_goes_on(url: str) -> None:
         with pytest.raises(asyncio.CancelledError):
             await task
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_inside_of_timeout_and_task_group(url: str, keys: Keys) -> None:
@@ -290,7 +290,7 @@ def test_inside_of_timeout_and_task_group(url: str, keys: Keys) -> None:
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(client.acquire("held"), 0.1)
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_o36_cancelled_while_acquiring(bed: Bed, url: str, keys: Keys) -> None:
@@ -433,7 +433,7 @@ def test_a_collected_lease_warns(url: str) -> None:
             del lease
             gc.collect()
 
-    run(url, body, server_timeout=0.1)
+    run(url, body, server_timeout=None)
 
 
 def test_a_result_for_a_closed_loop_is_undone(bed: Bed, url: str, keys: Keys) -> None:

@@ -56,7 +56,7 @@ def test_run_gives_what_the_body_gives(client: quorlock.Client, url: str, keys: 
         async def fails(lease: AsyncLease) -> int:
             return lease.fence // 0
 
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             assert await client.election("a").run(body) and keys() == []
             with pytest.raises(ZeroDivisionError):
                 await client.election("a").run(fails)
@@ -107,7 +107,7 @@ def test_run_campaigns_again_when_only_the_release_finds_the_loss(
         return body(lease)  # type: ignore[arg-type]
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             assert await client.election("a").run(asynchronous) == "done"
 
     assert client.election("a").run(body) == "done"
@@ -168,7 +168,7 @@ def test_what_tells_of_the_loss_by_way_of_others_is_void(url: str, other: quorlo
         await worker
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             election = client.election("a")
             assert await election.run(body) == "done"
             assert len(terms) == 3
@@ -193,7 +193,7 @@ def test_a_loss_cancels_the_body_and_the_next_term_begins(url: str, other: quorl
         return lease.fence
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             begin = time.monotonic()
             assert await client.election("a", ttl=0.6, wait=0).run(body) == terms[-1]
             assert len(terms) == 3 and terms == sorted(set(terms))
@@ -204,7 +204,7 @@ def test_a_loss_cancels_the_body_and_the_next_term_begins(url: str, other: quorl
 
 def test_cancelling_run_resigns(url: str, keys: Keys) -> None:
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             leads = asyncio.Event()
 
             async def body(lease: AsyncLease) -> None:
@@ -246,7 +246,7 @@ def test_watch_is_an_iterator(client: quorlock.Client, other: quorlock.Client, u
         assert seen == [None, "last"]
 
         async def main() -> None:
-            async with AsyncClient(url, server_timeout=0.1) as client:
+            async with AsyncClient(url) as client:
                 changes = client.election("a").watch()
                 async for leader in changes:
                     assert leader is not None and leader.fence == lease.fence

@@ -113,7 +113,7 @@ def test_a_lock_that_was_not_entered_says_so(client: quorlock.Client) -> None:
         client.lock("a").__exit__(None, None, None)
 
 
-@pytest.mark.quick
+@pytest.mark.quick(server_timeout=0.1)
 def test_a_block_that_ends_while_the_server_is_silent(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     with client.lock("a", ttl=30):
         bed.ask("freeze", 0)
@@ -294,7 +294,7 @@ def test_leases_freed_by_an_exception_do_not_replace_it(
     monkeypatch.setattr(sys, "unraisablehook", lambda unraisable: raised.append(unraisable.exc_type))
 
     async def main() -> None:
-        async with quorlock.AsyncClient(url, server_timeout=0.1) as client:
+        async with quorlock.AsyncClient(url) as client:
             [await client.acquire(name, wait=0) for name in ("b", "busy")]
 
     with other.lock("busy"), warnings.catch_warnings(record=True) as warned:
@@ -374,7 +374,7 @@ def test_o07_a_decorated_functions_result_is_kept(client: quorlock.Client) -> No
     assert caught.value.result == 42
 
 
-@pytest.mark.quick
+@pytest.mark.quick(server_timeout=0.1)
 def test_o08_the_holder_notices(bed: Bed, client: quorlock.Client) -> None:
     lease = client.acquire("a", ttl=1)
     assert not lease.wait_lost(0.5)
@@ -506,7 +506,7 @@ def test_o26_a_call_costs_one_timeout_at_most(bed: Bed) -> None:
             bed.ask("thaw", server)
 
 
-@pytest.mark.quick
+@pytest.mark.quick(server_timeout=0.1)
 def test_o27_late_write_is_undone(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     with client.lock("warm"):
         pass

@@ -596,7 +596,7 @@ def test_o11_and_o54_a_holder_that_was_paused(bed: Bed, url: str, client: quorlo
     finish(process, "\n")
 
 
-@pytest.mark.quick
+@pytest.mark.quick(server_timeout=0.1)
 def test_o74_the_interpreter_is_held_for_three_seconds(client: quorlock.Client, other: quorlock.Client) -> None:
     lease = client.acquire("a", ttl=1)
     attempts = python(CONTENDER, client._native.addresses[0])
@@ -620,7 +620,7 @@ except quorlock.LockBusyError:
 """
 
 
-@pytest.mark.quick
+@pytest.mark.quick(server_timeout=0.1)
 def test_o74_a_loss_during_the_block_is_seen_at_once(bed: Bed, client: quorlock.Client) -> None:
     lease = client.acquire("a", ttl=0.3)
     bed.ask("freeze", 0)
@@ -631,7 +631,7 @@ def test_o74_a_loss_during_the_block_is_seen_at_once(bed: Bed, client: quorlock.
     bed.ask("thaw", 0)
 
 
-@pytest.mark.quick
+@pytest.mark.quick(server_timeout=0.1)
 def test_o74_a_starved_cpu(client: quorlock.Client) -> None:
     burners = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in range(4)]
     try:

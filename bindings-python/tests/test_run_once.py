@@ -123,7 +123,7 @@ def test_callers_can_tell_how_it_went(client: quorlock.Client, other: quorlock.C
         assert report.attempt(2) == JobOutcome("skipped", None) and report(2) is None
 
     async def main(url: str) -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
 
             @client.run_once("a", keep=60)
             async def job() -> int:
@@ -136,7 +136,7 @@ def test_callers_can_tell_how_it_went(client: quorlock.Client, other: quorlock.C
 
 def test_a_cancelled_call_does_not_take_back_that_it_has_run(url: str, other: quorlock.Client) -> None:
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             job = client.run_once("a", keep=60)
             ended = asyncio.Event()
 
@@ -183,7 +183,7 @@ def test_a_loss_during_the_job(client: quorlock.Client, other: quorlock.Client) 
 
 def test_in_asyncio(url: str, other: quorlock.Client, keys: Keys) -> None:
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             runs: list[int] = []
 
             @client.run_once(lambda day: f"report/{day}", keep=60)
@@ -213,7 +213,7 @@ def test_in_asyncio(url: str, other: quorlock.Client, keys: Keys) -> None:
 @pytest.mark.quick
 def test_a_loss_cancels_the_job(url: str, other: quorlock.Client) -> None:
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             job = client.run_once("a", keep=60, ttl=0.6)
 
             async def loses(lease: AsyncLease) -> bytes:
@@ -235,7 +235,7 @@ def test_a_loss_cancels_the_job(url: str, other: quorlock.Client) -> None:
 
 def test_cancelling_a_job_frees_it(url: str, keys: Keys) -> None:
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             begun = asyncio.Event()
 
             async def body(lease: AsyncLease) -> None:

@@ -59,7 +59,7 @@ def test_the_loss_of_one_of_several_ends_the_block(
     until(lambda: keys() == [])
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             with pytest.raises(LockLostError):
                 async with client.lock_all(["a", "b", "c"], ttl=0.6):
                     await asyncio.to_thread(other.break_lock, "c")
@@ -110,7 +110,7 @@ def test_a_semaphore_is_a_lock_that_knows_its_holders(client: quorlock.Client, u
         assert one == two and (one.pid, one.label, one.language) == (os.getpid(), "me", "python")
 
         async def main() -> None:
-            async with AsyncClient(url, server_timeout=0.1) as client:
+            async with AsyncClient(url) as client:
                 pool = client.semaphore("pool", 3)
                 async with pool:
                     assert sorted(holder.label or "" for holder in await pool.holders()) == ["", "me", "me"]
@@ -134,7 +134,7 @@ def test_a_writer_becomes_a_reader(client: quorlock.Client, other: quorlock.Clie
         lease.downgrade()
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url) as client:
             cache = client.rw_lock("cache")
             async with cache.write(wait=5) as writer:
                 async with await writer.downgrade() as reader, cache.read(wait=5):
