@@ -1,7 +1,8 @@
 //! Clusters whose nodes are not reachable at the addresses that they announce, and URLs with several hosts.
 
-use crate::support::client;
+use crate::support::{client, client_with_long_timeout};
 use quorlock::blocking::Client;
+use quorlock::{ErrorKind, Outcome};
 use quorlock_tests::{Cluster, Port, Server, eventually, ms};
 
 /// Waits until the slot table is read, and then acquires and releases locks in many slots.
@@ -89,4 +90,40 @@ fn an_empty_endpoint_means_the_host_that_was_reached() {
     for i in 0..6 {
         assert!(client(&url).lock(format!("job {i}")).try_acquire().unwrap().unwrap().release().unwrap());
     }
+}
+
+/// Releases a lock through a load balancer that drops the reply, and passes the resent request to a node that redirects it.
+/// `before_resend` gets the node that has run the first copy.
+fn release_with_a_redirected_resend(before_resend: impl FnOnce(&Server)) -> quorlock::Result<bool> {
+    let cluster = Cluster::start(2, 0, &[]);
+    // Without the slot table, the client keeps using the balancer.
+    for node in &cluster.0 {
+        node.cmd(&["ACL", "SETUSER", "me", "on", ">secret", "~*", "&*", "+@all", "-cluster"]);
+    }
+    let owner = cluster.owner("lock:{job}");
+    let balancer = owner.proxy();
+    let client = client_with_long_timeout(format!("redis://me:secret@{}", balancer.address()));
+    // This loads the scripts.
+    client.lock("job").acquire().unwrap().release().unwrap();
+    let lease = client.lock("job").acquire().unwrap();
+    balancer.mute();
+    std::thread::scope(|scope| {
+        let release = scope.spawn(|| lease.release());
+        eventually("the first copy has run", || !owner.exists("lock:{job}"));
+        balancer.route_to(cluster.0.iter().find(|node| node.address() != owner.address()).unwrap());
+        before_resend(owner);
+        balancer.cut();
+        release.join().unwrap()
+    })
+}
+
+#[test]
+fn a_redirected_resend_of_a_release_reports_no_loss() {
+    assert!(release_with_a_redirected_resend(|_| ()).unwrap());
+}
+
+#[test]
+fn a_redirected_resend_that_fails_has_an_unknown_outcome() {
+    let error = release_with_a_redirected_resend(Server::kill).unwrap_err();
+    assert_eq!((error.kind(), error.outcome()), (ErrorKind::Unavailable, Some(Outcome::Unknown)), "{error}");
 }

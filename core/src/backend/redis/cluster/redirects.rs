@@ -24,7 +24,7 @@ pub(super) fn is_slot_unavailable(error: &BackendError) -> bool {
 }
 
 impl Inner {
-    /// Resends a failed call if it has certainly not run, and another node may own its key.
+    /// Resends a failed call if its last copy has certainly not run, and another node may own its key.
     pub(super) async fn retry(
         &self,
         call: &Call,
@@ -32,6 +32,8 @@ impl Inner {
         mut error: BackendError,
     ) -> Result<Reply, BackendError> {
         let (mut backoff, mut attempts) = (BACKOFF, 1);
+        // A node may have redirected a call that was resent after its connection broke.
+        let mut maybe_applied = error.maybe_applied;
         while attempts < MAX_ATTEMPTS {
             let mut asking = false;
             attempts += 1;
@@ -54,11 +56,12 @@ impl Inner {
             }
             let result = if asking { node.server.call_asking(call).await } else { node.server.call(call).await };
             match result {
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => return Ok(Reply { resent: reply.resent || maybe_applied, ..reply }),
                 Err(next) => error = next,
             }
+            maybe_applied |= error.maybe_applied;
         }
-        Err(self.explain(&node, error))
+        Err(self.explain(&node, BackendError { maybe_applied, ..error }))
     }
 
     /// Returns the error to report. An error without a reply may mean that the node is gone, so it also triggers a refresh.
