@@ -242,7 +242,7 @@ static void a_negative_duration_is_invalid_and_nothing_is_sent(void) {
 
 static void o07_release_of_an_expired_lease_says_lost(void) {
     quorlock_client *client = client_with(ask("server"), NULL);
-    quorlock_lock_options options = lock_options(200, QUORLOCK_FOREVER);
+    quorlock_lock_options options = lock_options(200, 10000);
     options.renew = 0;
     quorlock_lease *lease = take(client, "a", options);
     quorlock_lost_reason reason;

@@ -121,7 +121,7 @@ def test_locked_decorator(url: str, other: quorlock.Client, keys: Keys) -> None:
             with pytest.raises(InvalidArgumentError, match="is not async"):
                 client.locked("a")(function)  # type: ignore[arg-type]
 
-        @client.locked("b", ttl=0.2, renew=False)
+        @client.locked("b", ttl=0.2, wait=10, renew=False)
         async def late() -> int:
             time.sleep(0.3)  # noqa: ASYNC251 (the loss must come too late for the function)
             return 42
@@ -158,7 +158,7 @@ def test_a_loss_cancels_the_block(bed: Bed, url: str) -> None:
 def test_o07_the_blocks_own_error_wins(url: str) -> None:
     async def body(client: AsyncClient) -> None:
         with pytest.raises(ZeroDivisionError) as caught:
-            async with client.lock("a", ttl=0.2, renew=False):
+            async with client.lock("a", ttl=0.2, wait=10, renew=False):
                 try:
                     await asyncio.sleep(10)
                 finally:
@@ -166,7 +166,7 @@ def test_o07_the_blocks_own_error_wins(url: str) -> None:
         assert caught.value.__notes__[0].startswith("LockLostError: ")
         assert isinstance(caught.value.__context__, asyncio.CancelledError)
         with pytest.raises(ZeroDivisionError) as caught:
-            async with client.lock("b", ttl=0.2, renew=False):
+            async with client.lock("b", ttl=0.2, wait=10, renew=False):
                 time.sleep(0.4)  # noqa: ASYNC251 (the loss is not delivered before the error)
                 1 / 0  # noqa: B018
         assert isinstance(caught.value.__context__, LockLostError)
@@ -182,13 +182,13 @@ def test_o07_a_block_that_ends_before_it_hears_of_the_loss(url: str) -> None:
     async def body(client: AsyncClient) -> None:
         result = None
         with pytest.raises(LockLostError):
-            async with client.lock("a", ttl=0.2, renew=False):
+            async with client.lock("a", ttl=0.2, wait=10, renew=False):
                 time.sleep(0.4)  # noqa: ASYNC251
                 result = 42
         assert result == 42
         # A block that swallows the cancellation has succeeded, as far as Python can see.
         with pytest.raises(LockLostError):
-            async with client.lock("b", ttl=0.2, renew=False):
+            async with client.lock("b", ttl=0.2, wait=10, renew=False):
                 try:
                     await asyncio.sleep(10)
                 except asyncio.CancelledError:
@@ -202,7 +202,7 @@ def test_o07_a_block_that_ends_before_it_hears_of_the_loss(url: str) -> None:
 def test_a_loss_in_a_generator_comes_out(url: str) -> None:
     async def body(client: AsyncClient) -> None:
         async def rows() -> AsyncIterator[int]:
-            async with client.lock("rows", ttl=0.2, renew=False):
+            async with client.lock("rows", ttl=0.2, wait=10, renew=False):
                 for number in range(1000):
                     yield number
                     await asyncio.sleep(0)
@@ -219,7 +219,7 @@ def test_a_loss_in_a_generator_comes_out(url: str) -> None:
 
         @contextlib.asynccontextmanager
         async def guarded() -> AsyncIterator[None]:
-            async with client.lock("guarded", ttl=0.2, renew=False):
+            async with client.lock("guarded", ttl=0.2, wait=10, renew=False):
                 yield
 
         begin = time.monotonic()
@@ -236,7 +236,7 @@ def test_somebody_elses_cancellation_goes_on(url: str) -> None:
         lost = asyncio.Event()
 
         async def work() -> None:
-            async with client.lock("a", ttl=0.2, renew=False):
+            async with client.lock("a", ttl=0.2, wait=10, renew=False):
                 try:
                     await asyncio.sleep(10)
                 finally:
@@ -252,7 +252,7 @@ def test_somebody_elses_cancellation_goes_on(url: str) -> None:
 
         # Both at once.
         async def hold() -> None:
-            async with client.lock("b", ttl=0.2, renew=False) as lease:
+            async with client.lock("b", ttl=0.2, wait=10, renew=False) as lease:
                 leases.append(lease)
                 await asyncio.sleep(10)
 
@@ -283,7 +283,7 @@ def test_inside_of_timeout_and_task_group(url: str, keys: Keys) -> None:
                 group.create_task(asyncio.sleep(10))
         assert keys() == []
         with pytest.raises(LockLostError):
-            async with asyncio.timeout(10), client.lock("a", ttl=0.2, renew=False):
+            async with asyncio.timeout(10), client.lock("a", ttl=0.2, wait=10, renew=False):
                 async with asyncio.TaskGroup() as group:
                     group.create_task(asyncio.sleep(10))
         async with client.lock("held"):
@@ -535,7 +535,7 @@ def test_a_loop_without_add_reader(url: str, keys: Keys) -> None:
 
             await asyncio.gather(*(pairs(f"a{n % 4}") for n in range(8)))
             with pytest.raises(LockLostError):
-                async with client.lock("b", ttl=0.2, renew=False):
+                async with client.lock("b", ttl=0.2, wait=10, renew=False):
                     await asyncio.sleep(10)
         until(lambda: keys() == [])  # the server lets go a little later than the holder
 
@@ -565,7 +565,7 @@ def test_uvloop(url: str, keys: Keys) -> None:
 
             await asyncio.gather(*(pairs(f"a{n % 16}") for n in range(64)))
             with pytest.raises(LockLostError):
-                async with client.lock("b", ttl=0.2, renew=False):
+                async with client.lock("b", ttl=0.2, wait=10, renew=False):
                     await asyncio.sleep(10)
             async with client.lock("c"):
                 with pytest.raises(TimeoutError):

@@ -249,7 +249,7 @@ class Handler(logging.Handler):
         records.append(record.getMessage())
 records = []
 logging.getLogger("quorlock").addHandler(Handler())
-leases = [client.acquire(f"a{n}", ttl=0.1, renew=False) for n in range(50)]
+leases = [client.acquire(f"a{n}", ttl=0.1, wait=10, renew=False) for n in range(50)]
 def busy():
     while True:
         logging.getLogger("quorlock").warning("mine")
@@ -278,7 +278,7 @@ records = []
 logging.getLogger("quorlock").addHandler(Handler())
 client = quorlock.Client(sys.argv[1])
 if (child := os.fork()) == 0:
-    lease = client.acquire("a", ttl=0.2, renew=False)
+    lease = client.acquire("a", ttl=0.2, wait=10, renew=False)
     while not any("lease lost" in text for text in records):
         sleep(0.01)
     os._exit(7)

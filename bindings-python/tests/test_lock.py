@@ -98,7 +98,7 @@ def test_a_lock_keeps_its_leases_per_thread(url: str) -> None:
 
 @pytest.mark.quick
 def test_a_lock_releases_its_last_lease_first(client: quorlock.Client) -> None:
-    lock = client.lock("a", ttl=0.2, renew=False)
+    lock = client.lock("a", ttl=0.2, wait=10, renew=False)
     first = lock.__enter__()
     assert first.wait_lost(5)
     second = lock.__enter__()
@@ -312,7 +312,7 @@ def test_a_released_lease_is_collected_silently(client: quorlock.Client) -> None
     lease = client.acquire("a")
     lease.release()
     del lease
-    lost = client.acquire("a", ttl=0.2, renew=False)
+    lost = client.acquire("a", ttl=0.2, wait=10, renew=False)
     assert lost.wait_lost(5)
     del lost
     gc.collect()
@@ -343,7 +343,7 @@ def test_o04_extend_sets_and_never_adds(bed: Bed, client: quorlock.Client) -> No
 def test_o07_loss_in_the_block(client: quorlock.Client) -> None:
     result = None
     with pytest.raises(LockLostError) as caught:
-        with client.lock("a", ttl=0.2, renew=False) as lease:
+        with client.lock("a", ttl=0.2, wait=10, renew=False) as lease:
             lease.wait_lost(5)
             result = 42
             begin = time.monotonic()
@@ -354,7 +354,7 @@ def test_o07_loss_in_the_block(client: quorlock.Client) -> None:
 @pytest.mark.quick
 def test_o07_the_blocks_own_error_wins(client: quorlock.Client) -> None:
     with pytest.raises(ZeroDivisionError) as caught:
-        with client.lock("a", ttl=0.2, renew=False) as lease:
+        with client.lock("a", ttl=0.2, wait=10, renew=False) as lease:
             lease.wait_lost(5)
             1 / 0  # noqa: B018
     assert isinstance(caught.value.__context__, LockLostError)
@@ -364,7 +364,7 @@ def test_o07_the_blocks_own_error_wins(client: quorlock.Client) -> None:
 
 @pytest.mark.quick
 def test_o07_a_decorated_functions_result_is_kept(client: quorlock.Client) -> None:
-    @client.locked("a", ttl=0.2, renew=False)
+    @client.locked("a", ttl=0.2, wait=10, renew=False)
     def work() -> int:
         time.sleep(0.3)
         return 42

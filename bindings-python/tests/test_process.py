@@ -461,7 +461,7 @@ def test_logging_works_in_a_child(url: str, fork: Fork) -> None:
                 records.append(record)
 
         logging.getLogger("quorlock").addHandler(Handler())
-        lease = client.acquire("a", ttl=0.2, renew=False)
+        lease = client.acquire("a", ttl=0.2, wait=10, renew=False)
         assert lease.wait_lost(5)
         until(lambda: records)
         return 7

@@ -217,7 +217,7 @@ def test_the_table_comes_from_the_function_or_the_manuals_migration(database, co
 
 @on_databases()
 def test_pruning_admits_no_former_holder_and_rejects_no_current_one(database, connect, other, locks):
-    expired = locks.acquire("a", ttl=0.2, renew=False)
+    expired = locks.acquire("a", ttl=0.2, wait=10, renew=False)
     with locks.lock("a") as current, locks.lock("b") as active:
         for lease in (current, active):
             fenced_deposit(other, lease)

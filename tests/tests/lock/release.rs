@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 fn a_late_release_does_not_free_the_lock_of_the_next_holder() {
     let server = Server::start();
     let [a, b, c] = [200, 2000, 2000].map(|ttl| Client::with_options(server.url(), options_for_ttl(ms(ttl))).unwrap());
-    let first = a.lock("a").ttl(ms(200)).renew(false).acquire().unwrap();
+    let first = a.lock("a").ttl(ms(200)).renew(false).wait(ms(10_000)).acquire().unwrap();
     let second = b.lock("a").ttl(ms(30_000)).renew(false).wait(ms(10_000)).acquire().unwrap();
     let token = server.get("lock:{a}");
     assert_eq!(first.release().unwrap_err().kind(), ErrorKind::Lost);
