@@ -28,20 +28,23 @@ async fn busy(client: &Client) {
 fn assert_no_leaks(work: impl FnOnce(&Server, &Client)) {
     in_subprocess(|_| {
         let server = Server::start();
-        let client = async_client(server.url());
-        runtime().block_on(busy(&client));
-        // That runtime's descriptors stay open while quorlock's thread is still waking it. This one has none.
-        Builder::new_current_thread().build().unwrap().block_on(busy(&client));
-        let now = || {
-            (
-                leftover_keys(&server),
-                ["task", "fd"].map(|what| std::fs::read_dir(format!("/proc/self/{what}")).unwrap().count()),
-            )
-        };
-        let before = now();
-        work(&server, &client);
-        eventually("nothing has leaked", || now() == before);
+        assert_client_leaks_nothing(&server, &async_client(server.url()), work);
     });
+}
+
+fn assert_client_leaks_nothing(server: &Server, client: &Client, work: impl FnOnce(&Server, &Client)) {
+    runtime().block_on(busy(client));
+    // That runtime's descriptors stay open while quorlock's thread is still waking it. This one has none.
+    Builder::new_current_thread().build().unwrap().block_on(busy(client));
+    let now = || {
+        (
+            leftover_keys(server),
+            ["task", "fd"].map(|what| std::fs::read_dir(format!("/proc/self/{what}")).unwrap().count()),
+        )
+    };
+    let before = now();
+    work(server, client);
+    eventually("nothing has leaked", || now() == before);
 }
 
 #[test]
@@ -65,20 +68,25 @@ fn a_thousand_tasks_on_several_threads_leak_nothing() {
 
 #[test]
 fn dropping_a_runtime_with_requests_in_flight_leaks_nothing() {
-    assert_no_leaks(|server, client| {
-        runtime().block_on(async {
-            busy(client).await;
-            server.freeze();
-            let before = client.stats().servers[0].calls;
-            for i in 0..50 {
-                tokio::spawn(client.lock(format!("n{i}")).acquire());
-            }
-            while client.stats().servers[0].calls < before + 50 {
-                tokio::task::yield_now().await;
-            }
+    in_subprocess(|_| {
+        let server = Server::start();
+        let proxy = server.proxy();
+        assert_client_leaks_nothing(&server, &async_client(proxy.url()), |server, client| {
+            runtime().block_on(async {
+                busy(client).await;
+                server.freeze();
+                for i in 0..50 {
+                    let before = proxy.requests();
+                    tokio::spawn(client.lock(format!("n{i}")).acquire());
+                    // A request that is cancelled before it is written is never sent.
+                    while proxy.requests() == before {
+                        tokio::task::yield_now().await;
+                    }
+                }
+            });
+            server.thaw();
+            eventually("all were granted", || server.keys("lock:{n*:fence").len() == 50);
         });
-        server.thaw();
-        eventually("all were granted", || server.keys("lock:{n*:fence").len() == 50);
     });
 }
 
