@@ -92,7 +92,7 @@ test('o10_nothing_is_renewed_after_the_release', async (t) => {
 test('o11_o54_a_holder_that_was_stopped_past_its_ttl', async (t) => {
   const bed = await testbed(t)
   const holder = async (connect) => {
-    const lease = await connect({ serverTimeout: 150 }).acquire('job', { ttl: 300 })
+    const lease = await connect({ serverTimeout: 150 }).acquire('job', { ttl: 300, wait: 10_000 })
     lease.signal.addEventListener('abort', () => console.log('lost', Date.now()))
     // A turn of the loop that takes long is the stop; the first statement after it must see the truth.
     let last = Date.now()
@@ -146,7 +146,7 @@ test('o74_a_blocked_event_loop_does_not_stop_renewal', async (t) => {
 
 test('o74_the_first_statement_after_a_block_sees_the_loss', async (t) => {
   const bed = await testbed(t)
-  const lease = await connect(t, bed.urls, { serverTimeout: 150 }).acquire('job', { ttl: 300 })
+  const lease = await connect(t, bed.urls, { serverTimeout: 150 }).acquire('job', { ttl: 300, wait: 10_000 })
   const { signal } = lease
   await bed.ask('freeze 0')
   const end = performance.now() + 600

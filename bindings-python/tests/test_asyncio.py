@@ -137,7 +137,7 @@ def test_a_loss_cancels_the_block(bed: Bed, url: str) -> None:
     async def body(client: AsyncClient) -> None:
         begin = time.monotonic()
         with pytest.raises(LockLostError) as caught:
-            async with client.lock("a", ttl=0.3, renew=False) as lease:
+            async with client.lock("a", ttl=0.3, wait=10, renew=False) as lease:
                 await asyncio.sleep(10)
         assert 0.2 < time.monotonic() - begin < 2
         assert isinstance(caught.value.__cause__, asyncio.CancelledError)

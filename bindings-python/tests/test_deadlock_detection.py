@@ -89,7 +89,7 @@ def test_a_block_that_another_thread_or_task_can_end_is_no_deadlock(client: quor
 @pytest.mark.quick
 def test_an_abandoned_block_is_no_deadlock(client: quorlock.Client) -> None:
     def forgets() -> None:
-        lock = client.lock("a", ttl=0.3)
+        lock = client.lock("a", ttl=0.3, wait=10)
         lock.__enter__()
 
     forgets()

@@ -320,7 +320,7 @@ def test_a_released_lease_is_collected_silently(client: quorlock.Client) -> None
 
 @pytest.mark.quick
 def test_events_reach_logging(bed: Bed, client: quorlock.Client, caplog: pytest.LogCaptureFixture) -> None:
-    lease = client.acquire("a", ttl=0.3)
+    lease = client.acquire("a", ttl=0.3, wait=10)
     bed.cmd(0, "DEL", "lock:{a}")
     assert lease.wait_lost(5)
     until(lambda: [record for record in caplog.records if record.name == "quorlock"])
@@ -403,7 +403,7 @@ def test_o09_max_hold(client: quorlock.Client, other: quorlock.Client) -> None:
 @pytest.mark.quick
 def test_o10_renewal_does_not_outlive_release(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     for round in range(400):
-        lease = client.acquire(f"a{round % 7}", ttl=0.3)
+        lease = client.acquire(f"a{round % 7}", ttl=0.3, wait=10)
         time.sleep(random.uniform(0, 0.005))
         assert lease.release() and not lease.lost
     # What was already under way (a release that the reply outran) is over by the next command on the connection.

@@ -622,7 +622,7 @@ except quorlock.LockBusyError:
 
 @pytest.mark.quick(server_timeout=0.1)
 def test_o74_a_loss_during_the_block_is_seen_at_once(bed: Bed, client: quorlock.Client) -> None:
-    lease = client.acquire("a", ttl=0.3)
+    lease = client.acquire("a", ttl=0.3, wait=10)
     bed.ask("freeze", 0)
     ctypes.PyDLL(None).usleep(600_000)
     assert lease.remaining == 0 and not lease.held and lease.lost
