@@ -30,7 +30,7 @@ pub(crate) fn is_failed_login(cause: &str) -> bool {
     mentions(cause, &NOT_AUTHENTICATED)
 }
 
-/// Returns whether so many servers have replied that they accept no writes that the others are no majority.
+/// Returns whether too few servers accept writes to form a majority.
 pub(crate) fn rejects_writes(servers: &[ServerReport]) -> bool {
     let codes = ["OOM ", "NOREPLICAS ", "READONLY:", "MISCONF "];
     let rejecting = servers.iter().filter(|server| codes.iter().any(|code| server.cause.contains(code))).count();
