@@ -23,6 +23,7 @@ impl Backlog {
     }
 
     /// Whether the next waiters are likely to give up before their turn. Each would have to be interrupted, and block the queue until then.
+    /// Without this rule, `bench/overload.py` measures no grants at ten times the capacity.
     pub(super) fn is_overloaded(&self) -> bool {
         self.gave_up_at.is_some_and(|at| at.elapsed() < OVERLOADED_FOR)
     }
