@@ -152,7 +152,7 @@ class PostgreSQL(Database):
 
     def query(self) -> tuple[list[str], dict[str, str]]:
         where = ["-h", HOST, "-p", str(self.port), "-U", USER, "-d", self.database]
-        environment = {"PGPASSWORD": PASSWORD, "PGCONNECT_TIMEOUT": "2"}
+        environment = {"PGPASSWORD": PASSWORD, "PGCONNECT_TIMEOUT": "20"}
         return [program("psql"), "--no-psqlrc", "-w", *where, "-c", "SELECT 1"], environment
 
 
@@ -176,7 +176,7 @@ class MariaDB(Database):
         return [program("mariadbd"), "--no-defaults", f"--tmpdir={self.folder}", *files, *address, *quick]
 
     def query(self) -> tuple[list[str], dict[str, str]]:
-        where = ["-h", HOST, "-P", str(self.port), "-u", USER, "--connect-timeout=2", self.database]
+        where = ["-h", HOST, "-P", str(self.port), "-u", USER, "--connect-timeout=20", self.database]
         return [program("mariadb"), "--no-defaults", *where, "-e", "SELECT 1"], {"MYSQL_PWD": PASSWORD}
 
 

@@ -49,7 +49,7 @@ class Mysqld(databases.Database):
 
     def query(self) -> tuple[list[str], dict[str, str]]:
         """Uses the socket, on which MariaDB's client can log in with `caching_sha2_password` whatever the TLS settings are."""
-        where = [f"--socket={self.folder}/mysql.sock", "-u", "root", "--connect-timeout=2", self.database]
+        where = [f"--socket={self.folder}/mysql.sock", "-u", "root", "--connect-timeout=20", self.database]
         return [databases.program("mariadb"), "--no-defaults", "--default-character-set=utf8mb4", *where, "-e", "SELECT 1"], {}
 
 
