@@ -76,12 +76,15 @@ pub(super) async fn replace_token(
             Verdict::No => return Err(lost_error("it expired, or another client holds the lock")),
             Verdict::NoQuorum | Verdict::Undecided => ballot.error(client, "adopt the lease on", started),
         };
-        let is_unknown = maybe_applied.fetch_or(error.outcome() == Some(Outcome::Unknown), Ordering::Relaxed);
-        Err(if is_unknown { error.with_outcome(Outcome::Unknown) } else { error })
+        maybe_applied.fetch_or(error.outcome() == Some(Outcome::Unknown), Ordering::Relaxed);
+        Err(error)
     };
     let state = client.clone();
     let retry = Retry::new(client, Wait::Forever, retry_for).unless(move || is_refused(&state));
-    let (ballot, started) = retry.run(attempt).await?;
+    let (ballot, started) = retry.run(attempt).await.map_err(|error| {
+        let is_unknown = maybe_applied.load(Ordering::Relaxed) && error.kind() != ErrorKind::Lost;
+        if is_unknown { error.with_outcome(Outcome::Unknown) } else { error }
+    })?;
     let deadline = started + votes::validity(settings.ttl, client.settings.drift);
     // The adoption takes effect at this reading of the clock.
     if client.clock.now() >= started + settings.validity(&client.settings) {

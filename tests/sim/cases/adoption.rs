@@ -70,6 +70,6 @@ fn close_ends_the_retries_of_an_adoption() {
             adopter.close(secs(20)).await
         };
         let (adopted, _) = tokio::join!(takes(1_500..=1_500, adopter.adopt(&export)), close);
-        assert_fails(ErrorKind::Closed, adopted);
+        assert_eq!(assert_fails(ErrorKind::Closed, adopted).outcome(), Some(Outcome::Unknown));
     });
 }
