@@ -115,6 +115,12 @@ def test_a_first_installation_waits_for_another_one(server, drop_schema, connect
     assert acquire.result().release()
 
 
+def test_a_first_user_who_may_not_create_the_schema_gets_the_advice_for_rotating_users(server, drop_schema, connect, stack):
+    stack.callback(server.sql, "DROP USER may")
+    server.sql(f"CREATE USER may PASSWORD '{PASSWORD}'")
+    assert_refused(connect(server.url_of("may")), "denied for database.*users rotate.*CREATE SCHEMA quorlock AUTHORIZATION shared_role")
+
+
 @pytest.mark.parametrize("is_installed", [False, True])
 def test_rotating_users_share_the_schema_after_the_steps_of_the_guide(server, drop_schema, connect, stack, is_installed):
     def printed(start):

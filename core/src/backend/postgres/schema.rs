@@ -68,7 +68,7 @@ pub(super) async fn prepare(
         return Err(error);
     }
     let advice = "run `quorlock ping` once as a user who owns the schema quorlock or may create it, and then";
-    Err(BackendError { cause: format!("{}: {advice} {}", error.cause, grants(database)), ..error })
+    Err(BackendError { cause: format!("{}: {advice} {}. {ROTATING_USERS}", error.cause, grants(database)), ..error })
 }
 
 /// Adds the missing GRANTs to a permission error.
