@@ -212,17 +212,27 @@ def test_waiters_keep_their_rows_on_schema_version_3_and_through_its_upgrade(bac
 
 
 @on_backends("mysql")
-def test_a_timeout_at_the_end_of_the_backlog_costs_the_client_no_place_in_the_queue(server, url, connect):
+def test_timeouts_at_the_end_of_the_backlog_cost_the_client_no_place_in_the_queue(server, url, connect):
+    async def time_out(client):
+        with pytest.raises(quorlock.LockBusyError):
+            await client.acquire("job", wait=0.2)
+
     async def main():
         async with quorlock.AsyncClient(url, wait=120, server_timeout=10) as client:
             with connect().lock("job"):
-                waiters = [asyncio.create_task(client.acquire("job")) for _ in range(12)]
+                turns = asyncio.as_completed([asyncio.create_task(client.acquire("job")) for _ in range(12)])
                 await until(lambda: server.waiting(KEY) == 8)
-                with pytest.raises(quorlock.LockBusyError):
-                    await client.acquire("job", wait=0.3)
-            for left, next_lease in zip(range(11, -1, -1), asyncio.as_completed(waiters), strict=True):
-                lease = await next_lease
-                await until(lambda left=left: server.waiting(KEY) == min(left, 8))
-                await lease.release()
+                await time_out(client)
+            # Three waiters move up from the backlog, so one stays ahead of those that time out.
+            for _ in range(3):
+                lease = await next(turns)
+                await time_out(client)
+                refilled = asyncio.create_task(until(lambda: server.waiting(KEY) == 8))
+                while not refilled.done():
+                    await time_out(client)
+                await refilled
+                assert await lease.release()
+            for turn in turns:
+                assert await (await turn).release()
 
     asyncio.run(main())
