@@ -232,7 +232,9 @@ def test_timeouts_at_the_end_of_the_backlog_cost_the_client_no_place_in_the_queu
                     await time_out(client)
                 await refilled
                 assert await lease.release()
-            for turn in turns:
-                assert await (await turn).release()
+            for left, turn in zip(range(8, -1, -1), turns, strict=True):
+                lease = await turn
+                await until(lambda left=left: server.waiting(KEY) == left)
+                assert await lease.release()
 
     asyncio.run(main())
