@@ -1121,7 +1121,10 @@ export class Atomic {
   fencedUpdate(keys: readonly string[], fence: number, script: string, args?: readonly Word[]): Promise<Reply>
 }
 
-/** A transaction, as passed to the body of {@link Atomic.transaction}. It is valid only until the body ends. */
+/**
+ * One attempt of {@link Atomic.transaction}. Once its body has ended, reads and `queue` fail with QUORLOCK_INVALID, also while a
+ * retry runs.
+ */
 export class Transaction {
   private constructor()
 

@@ -96,7 +96,12 @@ pub fn create_transaction(args: &mut Args) -> Result<Value> {
 
 /// Java frees the handle when the transaction ends, but the body may have kept its argument.
 fn transaction(args: &mut Args) -> Result<Arc<Transaction>> {
-    handles::get(args.get("transaction")?).ok_or_else(|| Error::new(ErrorKind::Closed, "the transaction has ended"))
+    handles::get(args.get("transaction")?).ok_or_else(|| Error::new(ErrorKind::Invalid, "the transaction has ended"))
+}
+
+/// Reads a transaction and the number of an attempt, and returns the handle of that attempt's body.
+fn body(args: &mut Args) -> Result<Transaction> {
+    Ok(transaction(args)?.for_attempt(args.get("attempt")?))
 }
 
 /// Starts the next attempt, and returns its number.
@@ -106,24 +111,25 @@ pub fn attempt(args: &mut Args) -> Result<Work> {
 }
 
 pub fn read(args: &mut Args) -> Result<Work> {
-    let (transaction, command) = (transaction(args)?, args.get::<Vec<Bytes>>("command")?);
-    work(async move { transaction.read(&slices(&command)).await })
+    work(body(args)?.start_read(&slices(&args.get::<Vec<Bytes>>("command")?))?)
 }
 
 pub fn queue(args: &mut Args) -> Result<()> {
-    transaction(args)?.queue(&slices(&args.get::<Vec<Bytes>>("command")?))
+    body(args)?.queue(&slices(&args.get::<Vec<Bytes>>("command")?))
 }
 
 pub fn commit(args: &mut Args) -> Result<Work> {
     let transaction = transaction(args)?;
+    transaction.end_body();
     work(async move { transaction.commit().await })
 }
 
 /// Ends an attempt whose body has failed. Returns false if it must run again, because it may have read an inconsistent state.
 pub fn abort(args: &mut Args) -> Result<Work> {
-    let transaction = transaction(args)?;
+    let (transaction, interrupted) = (transaction(args)?, args.get::<bool>("interrupted")?);
+    transaction.end_body();
     work(async move {
-        if transaction.must_retry().await {
+        if !interrupted && transaction.must_retry().await {
             return Ok(false);
         }
         transaction.discard().await;

@@ -52,19 +52,22 @@ class Atomic {
     check('body', body, is.body)
     const { maxAttempts, wait } = checkOptions(options, types.transaction)
     const transaction = orThrow(this.#native.begin(keys, maxAttempts, wait))
-    const tx = new Transaction(transaction)
-    for (;;) {
-      await run(this, (number) => transaction.attempt(number))
-      let result
-      try {
-        result = hasRun(await body(tx), body)
-      } catch (error) {
-        // It may come from reads of a state that never existed.
-        if (await run(this, (number) => transaction.mustRetry(number)).catch(() => false)) continue
-        await run(this, (number) => transaction.discard(number)).catch(() => {})
-        throw error
+    try {
+      for (;;) {
+        const tx = new Transaction(transaction, await run(this, (number) => transaction.attempt(number)))
+        let result
+        try {
+          result = hasRun(await body(tx), body)
+        } catch (error) {
+          // It may come from reads of a state that never existed.
+          if (await run(this, (number) => transaction.mustRetry(number)).catch(() => false)) continue
+          throw error
+        }
+        if (await run(this, (number) => transaction.commit(number))) return result
       }
-      if (await run(this, (number) => transaction.commit(number))) return result
+    } catch (error) {
+      await run(this, (number) => transaction.discard(number)).catch(() => {})
+      throw error
     }
   }
 
@@ -114,27 +117,29 @@ class Atomic {
 // An attempt of a transaction, as its body sees it. Documented in ../index.d.ts.
 class Transaction {
   #native
+  #attempt
 
-  constructor(native) {
+  constructor(native, attempt) {
     this.#native = native
+    this.#attempt = attempt
   }
 
   get attempt() {
-    return this.#native.attempts
+    return this.#attempt
   }
 
   async get(key) {
     check('key', key, is.string)
-    return await run(this, (number) => this.#native.get(number, key))
+    return await run(this, (number) => this.#native.read(number, this.#attempt, ['GET', key]))
   }
 
   async read(...command) {
     const given = words('command', command)
-    return await run(this, (number) => this.#native.read(number, given))
+    return await run(this, (number) => this.#native.read(number, this.#attempt, given))
   }
 
   queue(...command) {
-    orThrow(this.#native.queue(words('command', command)))
+    orThrow(this.#native.queue(this.#attempt, words('command', command)))
   }
 }
 

@@ -5,7 +5,6 @@ use crate::port::Port;
 use crate::value::{Bytes, Reply, byte_strings, slices};
 use napi::bindgen_prelude::Null;
 use napi_derive::napi;
-use quorlock::Value;
 use std::sync::Arc;
 
 /// The handle of a core transaction.
@@ -23,45 +22,32 @@ impl Transaction {
 
 #[napi]
 impl Transaction {
-    /// How many attempts have begun.
-    #[napi(getter, catch_unwind)]
-    pub fn attempts(&self) -> u32 {
-        self.transaction.attempts()
-    }
-
-    /// Starts the next attempt.
+    /// Starts the next attempt. Resolves to its number.
     #[napi(catch_unwind)]
     pub fn attempt(&self, call: f64) {
         let transaction = self.transaction.clone();
-        self.port.run(call, async move { transaction.attempt().await }, |()| Null);
+        self.port
+            .run(call, async move { transaction.attempt().await.map(|()| transaction.attempts()) }, |number| number);
     }
 
-    /// Starts reading a string. Resolves to its bytes, or null.
+    /// Starts a read-only command for the body of `attempt`. Resolves to its reply.
     #[napi(catch_unwind)]
-    pub fn get(&self, call: f64, key: String) {
-        let transaction = self.transaction.clone();
-        let get = async move { transaction.get(&key).await };
-        self.port.run(call, get, |bytes| bytes.map(|bytes| Reply::from(Value::Bytes(bytes))));
+    pub fn read(&self, call: f64, attempt: u32, command: Vec<Bytes<'_>>) {
+        let read = self.transaction.for_attempt(attempt).start_read(&slices(&byte_strings(command)));
+        self.port.run(call, async move { read?.await }, Reply::from);
     }
 
-    /// Starts a read-only command. Resolves to its reply.
+    /// Queues a command for the commit. Returns the failure if the command is not allowed, or the body of `attempt` has ended.
     #[napi(catch_unwind)]
-    pub fn read(&self, call: f64, command: Vec<Bytes<'_>>) {
-        let (transaction, command) = (self.transaction.clone(), byte_strings(command));
-        let read = async move { transaction.read(&slices(&command)).await };
-        self.port.run(call, read, Reply::from);
-    }
-
-    /// Queues a command for the commit. Returns the failure if the command is not allowed.
-    #[napi(catch_unwind)]
-    pub fn queue(&self, command: Vec<Bytes<'_>>) -> Option<Failure> {
-        self.transaction.queue(&slices(&byte_strings(command))).err().map(Into::into)
+    pub fn queue(&self, attempt: u32, command: Vec<Bytes<'_>>) -> Option<Failure> {
+        self.transaction.for_attempt(attempt).queue(&slices(&byte_strings(command))).err().map(Into::into)
     }
 
     /// Starts the commit. Resolves to whether the queued commands ran.
     #[napi(catch_unwind)]
     pub fn commit(&self, call: f64) {
         let transaction = self.transaction.clone();
+        transaction.end_body();
         self.port.run(call, async move { transaction.commit().await }, |done| done);
     }
 
@@ -69,6 +55,7 @@ impl Transaction {
     #[napi(catch_unwind)]
     pub fn must_retry(&self, call: f64) {
         let transaction = self.transaction.clone();
+        transaction.end_body();
         self.port.run(call, async move { Ok(transaction.must_retry().await) }, |retry| retry);
     }
 

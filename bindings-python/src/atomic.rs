@@ -99,7 +99,7 @@ impl Atomic {
             wait: convert::duration_or_none("wait", &wait)?,
         };
         let begun = self.0.begin(convert::texts("keys", &keys, MAX_WATCHED_KEYS)?, options);
-        begun.map(Attempts::new).map_err(|error| errors::to_python(py, error))
+        begun.map(Attempts).map_err(|error| errors::to_python(py, error))
     }
 
     /// Creates a replacement, without I/O.

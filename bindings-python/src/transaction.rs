@@ -6,96 +6,77 @@ use crate::errors;
 use crate::value::reply;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyTuple};
+use pyo3::types::PyTuple;
 use quorlock::atomic;
-use quorlock::bridge;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The retry loop of a transaction. If it is freed during an attempt (by `break`, `return` or an exception), it discards that attempt, even
 /// if the [`Transaction`] is still referenced.
 #[pyclass(frozen, module = "quorlock._quorlock")]
-pub struct Attempts {
-    core: Arc<atomic::Transaction>,
-    in_progress: Arc<AtomicBool>,
-    pid: u32,
-}
+pub struct Attempts(pub atomic::Transaction);
 
-/// The object through which a body reads keys and queues commands.
+/// The object through which the body of one attempt reads keys and queues commands.
 #[pyclass(frozen, module = "quorlock._quorlock")]
-pub struct Transaction(Arc<atomic::Transaction>);
-
-impl Attempts {
-    pub fn new(core: atomic::Transaction) -> Attempts {
-        Attempts { core: Arc::new(core), in_progress: Arc::default(), pid: std::process::id() }
-    }
+pub struct Transaction {
+    core: atomic::Transaction,
+    #[pyo3(get)]
+    attempt: u32,
 }
 
 #[pymethods]
 impl Attempts {
-    fn transaction(&self) -> Transaction {
-        Transaction(self.core.clone())
-    }
-
     fn attempt(&self) -> Call {
-        let (core, in_progress) = (self.core.clone(), self.in_progress.clone());
-        let begin = async move {
-            in_progress.store(true, Ordering::Relaxed);
-            core.attempt().await
-        };
-        Call::new(begin, |py, ()| Ok(py.None()))
+        let core = self.0.clone();
+        Call::new(async move { core.attempt().await.map(|()| core) }, |py, core| {
+            let attempt = core.attempts();
+            Transaction { core: core.for_attempt(attempt), attempt }.into_py_any(py)
+        })
     }
 
     fn commit(&self) -> Call {
-        let (core, in_progress) = (self.core.clone(), self.in_progress.clone());
-        let end = async move {
-            in_progress.store(false, Ordering::Relaxed);
-            core.commit().await
-        };
-        Call::new(end, |py, committed| committed.into_py_any(py))
+        let core = self.0.clone();
+        core.end_body();
+        Call::new(async move { core.commit().await }, |py, committed| committed.into_py_any(py))
+    }
+
+    fn must_retry(&self) -> Call {
+        let core = self.0.clone();
+        core.end_body();
+        Call::new(async move { Ok(core.must_retry().await) }, |py, retry| retry.into_py_any(py))
+    }
+
+    /// Ends the transaction now, because a traceback may keep this object alive.
+    fn discard(&self) {
+        self.0.abort();
     }
 }
 
 impl Drop for Attempts {
-    /// In a forked child the attempt belongs to the parent, so it is not discarded.
     fn drop(&mut self) {
-        if self.in_progress.load(Ordering::Relaxed) && self.pid == std::process::id() {
-            let core = self.core.clone();
-            bridge::spawn(async move { core.discard().await }, |()| ());
-        }
+        self.0.leave_loop();
+    }
+}
+
+impl Transaction {
+    fn start_read(&self, py: Python<'_>, command: &[&[u8]]) -> PyResult<Call> {
+        Ok(Call::new(self.core.start_read(command).map_err(|error| errors::to_python(py, error))?, reply))
     }
 }
 
 #[pymethods]
 impl Transaction {
-    #[getter]
-    fn attempts(&self) -> u32 {
-        self.0.attempts()
-    }
-
-    fn must_retry(&self) -> Call {
-        let core = self.0.clone();
-        Call::new(async move { Ok(core.must_retry().await) }, |py, retry| retry.into_py_any(py))
-    }
-
-    fn get(&self, key: Bound<'_, PyAny>) -> PyResult<Call> {
-        let (core, key) = (self.0.clone(), convert::text("key", &key)?);
-        Ok(Call::new(async move { core.get(&key).await }, |py, value| {
-            value.map(|value| PyBytes::new(py, &value)).into_py_any(py)
-        }))
+    fn get(&self, py: Python<'_>, key: Bound<'_, PyAny>) -> PyResult<Call> {
+        self.start_read(py, &[b"GET", convert::text("key", &key)?.as_bytes()])
     }
 
     #[pyo3(signature = (*command))]
-    fn read(&self, command: Bound<'_, PyTuple>) -> PyResult<Call> {
-        let (core, command) = (self.0.clone(), convert::command_arguments("command", &command)?);
-        let read = async move { core.read(&slices(&command)).await };
-        Ok(Call::new(read, reply))
+    fn read(&self, py: Python<'_>, command: Bound<'_, PyTuple>) -> PyResult<Call> {
+        self.start_read(py, &slices(&convert::command_arguments("command", &command)?))
     }
 
     #[pyo3(signature = (*command))]
     fn queue(&self, py: Python<'_>, command: Bound<'_, PyTuple>) -> PyResult<()> {
         let command = convert::command_arguments("command", &command)?;
-        self.0.queue(&slices(&command)).map_err(|error| errors::to_python(py, error))
+        self.core.queue(&slices(&command)).map_err(|error| errors::to_python(py, error))
     }
 }
 

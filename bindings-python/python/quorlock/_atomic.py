@@ -57,7 +57,7 @@ class BaseAtomic(ProcessBound):
 
 
 class BaseTransaction(ProcessBound):
-    """A transaction, as passed to its body. It is valid only until the body ends."""
+    """One attempt of a transaction. Once its body or loop iteration has ended, reads and `queue` raise InvalidArgumentError."""
 
     __slots__ = ("_native",)
 
@@ -67,7 +67,7 @@ class BaseTransaction(ProcessBound):
     @property
     def attempt(self) -> int:
         """The number of this attempt, starting at 1."""
-        return self._native.attempts
+        return self._native.attempt
 
     def queue(self, *command: Word) -> None:
         """Queue a command to run when the transaction commits, as in `queue("SET", key, value)`.

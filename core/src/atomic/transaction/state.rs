@@ -19,7 +19,10 @@ use std::time::Duration;
 const BASE_BACKOFF: Duration = Duration::from_millis(1);
 const MAX_BACKOFF: Duration = Duration::from_millis(64);
 
-/// What the clones of a transaction share. Its async methods run on the runtime.
+/// What an attempt holds.
+type Watching = (KeyTurns, Box<dyn TransactionConnection>);
+
+/// What the clones of a transaction share. Its requests run on the runtime.
 pub(super) struct State {
     pub context: ContextRef,
     pub keys: Arc<[String]>,
@@ -40,8 +43,22 @@ struct Progress {
     reads: u32,
     /// Whether [`State::must_retry`] has ended this attempt.
     conflicted: bool,
-    /// Held from the first attempt until the transaction ends.
+    /// Held from the first attempt until the transaction ends. A call that starts or commits an attempt takes them out, so that its
+    /// failure or cancellation frees them.
     turns: Option<KeyTurns>,
+    /// The number of the attempt whose body is running.
+    body: Option<u32>,
+    /// Set by [`State::abort`]. A cancelled call may still be running on another thread, and must put nothing back.
+    aborted: bool,
+}
+
+impl Progress {
+    /// Fails if a handle belongs to a `body` that has ended.
+    fn check_body(&self, body: Option<u32>) -> Result<()> {
+        let Some(number) = body.filter(|_| body != self.body) else { return Ok(()) };
+        let message = format!("this handle has no attempt in progress: the body of attempt {number} has ended");
+        Err(Error::new(ErrorKind::Invalid, message))
+    }
 }
 
 impl State {
@@ -50,11 +67,25 @@ impl State {
         State { context, keys: keys.into(), max_attempts, wait, attempts, progress, connection }
     }
 
-    pub(super) fn end_turns(&self) {
-        self.progress.locked().turns = None;
+    pub(super) fn take_turns(&self) -> Option<KeyTurns> {
+        self.progress.locked().turns.take()
     }
 
-    pub(super) async fn attempt(&self) -> Result<()> {
+    pub(super) fn keep_turns(&self, turns: Option<KeyTurns>) {
+        let mut progress = self.progress.locked();
+        progress.turns = turns.filter(|_| !progress.aborted);
+    }
+
+    pub(super) fn check_body(&self, body: Option<u32>) -> Result<()> {
+        self.progress.locked().check_body(body)
+    }
+
+    pub(super) fn end_body(&self) {
+        self.progress.locked().body = None;
+    }
+
+    /// Waits for the turns, unless the last attempt has left them, and watches the keys. Pass the result to [`State::open`].
+    pub(super) async fn attempt(&self, turns: Option<KeyTurns>) -> Result<Watching> {
         self.discard().await;
         let context = &self.context;
         let (now, attempts) = (context.clock.now(), self.attempts.load(Ordering::Relaxed));
@@ -80,25 +111,38 @@ impl State {
                 () = context.wait_closed() => return Err(closed_error()),
             }
         }
-        if self.progress.locked().turns.is_none() {
-            let queues = &context.atomic_state.get::<LocalState>().key_queues;
-            tokio::select! {
-                turns = queues.wait(&self.keys, time_left()) => self.progress.locked().turns = Some(turns),
+        let queues = &context.atomic_state.get::<LocalState>().key_queues;
+        let turns = match turns {
+            Some(turns) => turns,
+            None => tokio::select! {
+                turns = queues.wait(&self.keys, time_left()) => turns,
                 () = context.wait_closed() => return Err(closed_error()),
-            }
-        }
+            },
+        };
         self.attempts.fetch_add(1, Ordering::Relaxed);
         let begin = backend(context).begin(self.keys.clone(), time_left().max(context.settings.server_timeout));
-        let connection = begin.await.map_err(|error| self.not_applied("begin the transaction on", error, now))?;
-        *self.connection.lock().await = Some(connection);
+        Ok((turns, begin.await.map_err(|error| self.not_applied("begin the transaction on", error, now))?))
+    }
+
+    /// Lets the new attempt read and queue commands. If a `body` has started it, that body keeps its handle.
+    pub(super) async fn open(&self, body: Option<u32>, (turns, connection): Watching) -> Result<()> {
+        let mut slot = self.connection.lock().await;
         let mut progress = self.progress.locked();
+        if progress.aborted {
+            return Err(no_attempt());
+        }
+        (*slot, progress.turns) = (Some(connection), Some(turns));
+        progress.body = body.or(Some(self.attempts.load(Ordering::Relaxed)));
         (progress.watched, progress.reads) = (self.keys.iter().map(|key| key.clone().into_bytes()).collect(), 0);
         Ok(())
     }
 
-    pub(super) async fn read(&self, command: &Command) -> Result<Value> {
+    pub(super) async fn read(&self, attempt: u32, command: &Command) -> Result<Value> {
         let started = self.context.clock.now();
         let mut slot = self.connection.lock().await;
+        if attempt != self.attempts.load(Ordering::Relaxed) {
+            return Err(no_attempt());
+        }
         let new_keys = self.unwatched(keys_read(command))?;
         let mut connection = slot.take().ok_or_else(no_attempt)?;
         let read = async {
@@ -129,14 +173,19 @@ impl State {
         Ok(new)
     }
 
-    pub(super) fn queue(&self, command: Command) -> Result<()> {
-        if self.connection.try_lock().is_ok_and(|connection| connection.is_none()) {
+    pub(super) fn queue(&self, body: Option<u32>, command: Command) -> Result<()> {
+        if self.lacks_connection() {
             return Err(no_attempt());
         }
-        let queued = &mut self.progress.locked().queued;
-        check_count("queued commands", queued.len() + 1, MAX_QUEUED_COMMANDS)?;
-        queued.push(command);
+        let mut progress = self.progress.locked();
+        progress.check_body(body)?;
+        check_count("queued commands", progress.queued.len() + 1, MAX_QUEUED_COMMANDS)?;
+        progress.queued.push(command);
         Ok(())
+    }
+
+    fn lacks_connection(&self) -> bool {
+        self.connection.try_lock().is_ok_and(|connection| connection.is_none())
     }
 
     pub(super) async fn commit(&self) -> Result<bool> {
@@ -180,7 +229,19 @@ impl State {
         self.progress.locked().queued.clear();
         self.progress.locked().conflicted = false;
         let Some(connection) = self.connection.lock().await.take() else { return };
-        connection.unwatch().await;
+        if !self.context.is_closed() {
+            connection.unwatch().await;
+        }
+    }
+
+    /// Ends the transaction without waiting, and returns whether that discards queued commands.
+    pub(super) fn abort(self: &Arc<State>) -> bool {
+        let ended = std::mem::replace(&mut *self.progress.locked(), Progress { aborted: true, ..Progress::default() });
+        if !ended.aborted && !self.lacks_connection() {
+            let state = self.clone();
+            self.context.process.spawn(async move { state.discard().await });
+        }
+        !ended.queued.is_empty()
     }
 
     fn error(&self, operation: &str, error: UpdateError, started: Moment) -> Error {

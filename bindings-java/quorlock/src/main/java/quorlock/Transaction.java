@@ -1,5 +1,6 @@
 package quorlock;
 
+import java.io.InterruptedIOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
@@ -12,7 +13,7 @@ import org.jspecify.annotations.Nullable;
  * An optimistic transaction on Redis, from {@link Atomic#transaction}. It is immutable and reusable.
  *
  * <p>Its body reads values and queues writes. They are applied together, unless a key that it has read or named has changed. Then the body
- * runs again, even if it has thrown, so it must have no other effects.
+ * runs again, even if it has thrown, so it must have no other effects. It does not run again after an interrupt.
  */
 public final class Transaction {
     private final Handle client;
@@ -20,7 +21,11 @@ public final class Transaction {
     private final @Nullable Integer maxAttempts;
     private final @Nullable Duration waitTime;
 
-    /** One run of a transaction's body. A command's words are strings, byte arrays or numbers. */
+    /**
+     * One run of a transaction's body. A command's words are strings, byte arrays or numbers.
+     *
+     * <p>Once the run has ended, reads and {@link #queue} fail with {@link InvalidArgumentException}, also while a retry runs.
+     */
     public static final class Attempt {
         private final Handle transaction;
         private final int number;
@@ -60,12 +65,12 @@ public final class Transaction {
         }
 
         private Call<Reply> readCall(Object[] command) {
-            return new Call<>("transaction.read", Reply::read, transaction, Words.all("command", command));
+            return new Call<>("transaction.read", Reply::read, transaction, number, Words.all("command", command));
         }
 
         /** Queues a command for the commit. This makes no network call. */
         public void queue(Object... command) {
-            Native.call("transaction.queue", transaction, Words.all("command", command));
+            Native.call("transaction.queue", transaction, number, Words.all("command", command));
         }
     }
 
@@ -103,12 +108,12 @@ public final class Transaction {
                 try {
                     value = body.call(attempt);
                 } catch (Throwable error) {
-                    if (end("transaction.abort", transaction).await()) {
+                    if (abort(transaction, error).await()) {
                         throw error;
                     }
                     continue;
                 }
-                if (end("transaction.commit", transaction).await()) {
+                if (commit(transaction).await()) {
                     return value;
                 }
             }
@@ -122,21 +127,24 @@ public final class Transaction {
         call(Scope.asBody(task));
     }
 
-    /** The asynchronous form of {@link #call}. Cancelling the result prevents a commit that has not started. */
+    /** The asynchronous form of {@link #call}. Cancelling the result ends the transaction, unless its commit has started. */
     public <T extends @Nullable Object> CompletableFuture<T> callAsync(Function<Attempt, ? extends CompletionStage<T>> body) {
         return Errors.<T>ifNotNull("body", body, () -> {
             Handle transaction = create();
             Steps steps = new Steps();
+            steps.onStop(transaction::free);
             return steps.<T>resultOf(attemptAsync(transaction, body, steps).whenComplete((value, error) -> transaction.free()));
         });
     }
 
     private static <T extends @Nullable Object> CompletionStage<T> attemptAsync(
             Handle transaction, Function<Attempt, ? extends CompletionStage<T>> body, Steps steps) {
-        return steps.start(attempt(transaction)).thenCompose(attempt -> {
+        CompletableFuture<Attempt> started = steps.start(attempt(transaction));
+        steps.onStop(() -> started.cancel(false));
+        return started.thenCompose(attempt -> {
             CompletableFuture<T> work = CompletableFuture.completedFuture(attempt).thenCompose(body);
-            return work.handle((value, error) -> error == null ? "transaction.commit" : "transaction.abort")
-                    .thenCompose(operation -> steps.start(end(operation, transaction)))
+            return work.handle((value, error) -> error == null ? commit(transaction) : abort(transaction, error))
+                    .thenCompose(steps::start)
                     .<T>thenCompose(isOver -> isOver ? work : attemptAsync(transaction, body, steps));
         });
     }
@@ -150,7 +158,15 @@ public final class Transaction {
     }
 
     /** The call returns false if the body must run again. */
-    private static Call<Boolean> end(String operation, Handle transaction) {
-        return new Call<>(operation, Fields::bool, transaction).toCompletion();
+    private static Call<Boolean> commit(Handle transaction) {
+        return new Call<>("transaction.commit", Fields::bool, transaction).toCompletion();
+    }
+
+    /** Like {@link #commit}, for a body that has failed. An interrupt's exception has cleared the flag, so a retry would lose it. */
+    private static Call<Boolean> abort(Handle transaction, Throwable error) {
+        // The subclasses of InterruptedIOException report timeouts.
+        boolean interrupted = Scope.causes(error)
+                .anyMatch(cause -> cause instanceof InterruptedException || cause.getClass() == InterruptedIOException.class);
+        return new Call<>("transaction.abort", Fields::bool, transaction, interrupted).toCompletion();
     }
 }

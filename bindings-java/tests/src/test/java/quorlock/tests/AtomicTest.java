@@ -13,7 +13,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import quorlock.Atomic;
-import quorlock.ClosedException;
 import quorlock.InvalidArgumentException;
 import quorlock.Replacement;
 import quorlock.Reply;
@@ -50,7 +49,7 @@ class AtomicTest extends ServerTest {
         result.cancel(false);
         work.complete("done");
         assertEquals(Optional.empty(), transaction.call(tx -> tx.get("k")));
-        assertThrows(ClosedException.class, () -> attempt.queue("SET", "k", "later"));
+        assertThrows(InvalidArgumentException.class, () -> attempt.queue("SET", "k", "later"));
     }
 
     @Test
