@@ -66,7 +66,8 @@ pub(super) fn connection_lost() -> BackendError {
 fn lacks_script(code: &str, detail: &str) -> bool {
     let detail = detail.to_ascii_lowercase();
     match code {
-        // The caller's own script may also fail with this code.
+        // The caller's own script may raise any error.
+        _ if without_script_location(&detail).is_some() => false,
         "NOSCRIPT" => detail.starts_with("no matching script"),
         "ERR" => {
             ["unknown command 'evalsha'", "unknown command `evalsha`"].iter().any(|start| detail.starts_with(start))
@@ -111,6 +112,13 @@ fn unwrap_script_error(detail: &str) -> Option<(&str, &str)> {
     Some(inner.split_once(' ').filter(|(word, _)| is_code(word)).unwrap_or(("ERR", inner)))
 }
 
+/// Cuts off the hash or line that Redis 7 and later append to an error that aborts a script. Returns `None` for any other error.
+fn without_script_location(detail: &str) -> Option<&str> {
+    let is_hash = |text: &str| text.bytes().take_while(u8::is_ascii_hexdigit).count() == 40;
+    let (text, location) = detail.rsplit_once("script: ")?;
+    (is_hash(location) || location.starts_with("on ")).then_some(text)
+}
+
 /// Returns the command that one of our scripts calls on the line that the error message names.
 fn failed_command(message: &str) -> Option<&'static str> {
     let sha = message.split(|c: char| !c.is_ascii_alphanumeric()).find(|word| word.len() == 40)?;
@@ -132,17 +140,21 @@ pub(crate) async fn send_command(
 
 /// Converts a Redis error. The message keeps the server's own wording where that helps, and never contains a secret.
 pub(crate) fn classify(error: &RedisError) -> BackendError {
+    classify_reply(error, false)
+}
+
+/// Like [`classify`]. An error that the caller's script has `returned` counts as if the script had raised it.
+pub(crate) fn classify_reply(error: &RedisError, returned: bool) -> BackendError {
     let message = error.detail().unwrap_or_default();
     let inner = unwrap_script_error(message).filter(|_| error.code() == Some("ERR"));
     let (code, mut detail) = inner.map_or((error.code(), message), |(code, text)| (Some(code), text));
-    let mut script_aborted = inner.is_some();
-    // The errors of our scripts end in a key, which may contain anything, so they are not trimmed.
-    if !code.is_some_and(is_from_our_script) {
+    let raised = without_script_location(detail);
+    let script_aborted = returned || inner.is_some() || raised.is_some();
+    // Our scripts return their errors. These end in a key, which may contain anything, so they are not trimmed.
+    if script_aborted || !code.is_some_and(is_from_our_script) {
+        detail = raised.unwrap_or(detail).trim();
         // Redis 8 and Valkey 9 add this prefix when the ACL denies a command in a script.
         detail = detail.strip_prefix("ACL failure in script: ").unwrap_or(detail);
-        script_aborted |= detail.contains(" script: ") && !detail.starts_with("Error compiling script");
-        // A script's error ends in a hash and a line number, which do not help the user.
-        detail = detail.split(" script: ").next().unwrap_or_default().trim();
         // An unknown command comes with its arguments: a password (HELLO, AUTH) or an owner token.
         detail = detail.split(", with args beginning with").next().unwrap_or_default();
     }
@@ -150,6 +162,10 @@ pub(crate) fn classify(error: &RedisError) -> BackendError {
         return BackendError::outcome_unknown(format!("a proxy reports \"{code} {detail}\""));
     }
     let cause = match (code, detail.split_once(' ')) {
+        // The caller's script may use a code that is also one of ours, such as NOTAVAILABLE.
+        (Some(code), _) if script_aborted && (is_from_our_script(code) || matches!(code, "MOVED" | "ASK")) => {
+            format!("{code} {detail}").trim_end().to_owned()
+        }
         (Some(code), Some((kind, key))) if code.starts_with(WRONG_TYPE) => {
             format!("key {key:?} holds a {kind}, not a {}", code[WRONG_TYPE.len()..].to_ascii_lowercase())
         }
@@ -192,7 +208,7 @@ pub(crate) fn classify(error: &RedisError) -> BackendError {
         !(is_known || is_unsupported || script_aborted || code == "@user_script:")
     });
     let code = code.unwrap_or_default().to_owned();
-    let redirect = Redirect::parse(&code, detail).map(Box::new);
+    let redirect = Redirect::parse(&code, detail).filter(|_| !script_aborted).map(Box::new);
     BackendError {
         cause,
         permanent: is_permanent(&code) || is_unsupported,

@@ -2,7 +2,7 @@
 
 use crate::backend::atomic::{FencedReply, UpdateError};
 use crate::backend::hash_tag::hash_slot;
-use crate::backend::redis::errors::classify;
+use crate::backend::redis::errors::classify_reply;
 use crate::backend::redis::reply::Reply;
 use crate::backend::value::Value;
 use crate::error::backend::BackendError;
@@ -44,7 +44,7 @@ pub(super) fn value(raw: Raw) -> Result<Value, BackendError> {
         Raw::Array(items) | Raw::Set(items) => list(items)?,
         Raw::Map(pairs) => list(pairs.into_iter().flat_map(|(key, value)| [key, value]).collect())?,
         Raw::Attribute { data, .. } => value(*data)?,
-        Raw::ServerError(error) => return Err(classify(&error.into())),
+        Raw::ServerError(error) => return Err(classify_reply(&error.into(), true)),
         other => Value::Bytes(format!("{other:?}").into_bytes()),
     })
 }

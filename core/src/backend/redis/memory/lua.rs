@@ -58,7 +58,8 @@ impl Interpreter {
     pub fn load(&mut self, text: &[u8]) -> Result<Bytes, Reply> {
         if !self.hashes.contains_key(text) {
             let script = self.lua.load(text).set_name("@user_script").into_function();
-            let script = script.map_err(|error| Reply::Error(format!("ERR Error compiling script: {error}")))?;
+            let script =
+                script.map_err(|error| Reply::Error(format!("ERR Error compiling script (new function): {error}")))?;
             self.compiled.insert(sha1(text), script);
             self.hashes.insert(text.to_vec(), sha1(text));
         }
