@@ -990,7 +990,7 @@ export type Items<T> = Iterable<T> | AsyncIterable<T>
 
 /** The input that {@link Atomic.replace} accepts for each type. A string can be passed whole or in chunks. */
 export interface Content {
-  string: Value | Items<Value>
+  string: Value | ArrayBufferLike | ArrayBufferView | Items<Value>
   list: Items<Value>
   set: Items<Value>
   /** Field-value pairs, such as a Map, or an object. */
@@ -1101,6 +1101,7 @@ export class Atomic {
    * An error from `items` or `progress` propagates. The key then keeps its old value, as it does if the process crashes.
    * @returns The number of items, or of bytes for a string.
    * @throws {QuorlockError} QUORLOCK_REFUSED if the key holds a different type.
+   * @throws {QuorlockError} QUORLOCK_INVALID if `items` is a promise.
    */
   replace<K extends keyof Content>(key: string, kind: K, items: Content[K], options?: ReplaceOptions): Promise<number>
 

@@ -1,5 +1,7 @@
 """What the blocking and the asyncio half of the atomic updates share: all that neither blocks nor awaits."""
 
+import sys
+from array import array
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Any, NamedTuple, TypeAlias
@@ -97,8 +99,14 @@ class BaseAttempts(ProcessBound):
 
 def content(kind: str, items: Any) -> Any:
     """The items of a new value: of a mapping, its pairs; a single value is one piece of a string."""
+    # A finished future is an empty iterable, which would delete the key.
+    if (is_future := getattr(sys.modules.get("asyncio"), "isfuture", None)) and is_future(items):
+        raise InvalidArgumentError(f"items = {type(items).__name__}: must not be a future; await it first")
     if kind == "string" and isinstance(items, int):
         return [items]
+    # These yield numbers, which would be stored in decimal.
+    if kind == "string" and isinstance(items, (bytearray, memoryview, array)) and getattr(items, "typecode", "B") not in "uw":
+        return [bytes(items)]
     if isinstance(items, (str, bytes)):
         if kind == "string":
             return [items]

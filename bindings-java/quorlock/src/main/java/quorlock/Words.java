@@ -10,10 +10,11 @@ final class Words {
     private Words() {}
 
     static Object of(String parameter, @Nullable Object word) {
-        if (word instanceof String || word instanceof byte[]) {
-            return word;
+        if (word instanceof byte[] bytes) {
+            // The source of a replacement may reuse its array before the batch is sent.
+            return bytes.clone();
         }
-        if (word instanceof Number) {
+        if (word instanceof String || word instanceof Number) {
             return word.toString();
         }
         throw Errors.invalid(parameter, describe(word), "must be a String, a byte[] or a Number");
