@@ -1106,14 +1106,31 @@ export class Atomic {
   replace<K extends keyof Content>(key: string, kind: K, items: Content[K], options?: ReplaceOptions): Promise<number>
 
   /**
-   * Sets a key's value, unless the key has been written with a larger fencing token. The largest token is stored at
+   * Runs a Lua script atomically and at most once, with `keys` as KEYS and `args` as ARGV. It takes one round trip once the server
+   * has cached the script, and never conflicts, so it suits a hot key. Pass at least one key, and every key that the script uses.
+   * @returns The script's result. Lua numbers are doubles, so return large integers as strings.
+   * @throws {QuorlockError} QUORLOCK_REFUSED with the outcome `unknown` if the script failed. Its earlier writes remain.
+   */
+  eval(keys: readonly string[], script: string, args?: readonly Word[]): Promise<Reply>
+
+  /**
+   * Reads a key's value and records your fencing token, so that no former holder can write afterwards. Use it before
+   * {@link Atomic.fencedSet} in a read-modify-write. It writes `{KEY}:fence`, also if the key does not exist.
+   * @param fence The fencing token of an exclusive lease, not that of a reader or a semaphore's permit.
+   * @returns The value, or null if the key does not exist.
+   * @throws {QuorlockError} QUORLOCK_STALE if a larger token was seen, which is in `currentFence`. Nothing changed.
+   */
+  fencedGet(key: string, fence: number): Promise<Buffer | null>
+
+  /**
+   * Sets a key's value, unless a larger fencing token has been seen for it. The largest token is stored at
    * `{KEY}:fence`.
    * @throws {QuorlockError} QUORLOCK_STALE if a larger token was seen, which is in `currentFence`. Nothing changed.
    */
   fencedSet(key: string, value: Value, fence: number, options?: WriteOptions): Promise<void>
 
   /**
-   * Runs a Lua script with `keys` as KEYS and `args` as ARGV, unless the first key has been written with a larger fencing token.
+   * Runs a Lua script with `keys` as KEYS and `args` as ARGV, unless a larger fencing token has been seen for the first key.
    * Only the first key is fenced.
    * @returns The script's result. Lua numbers are doubles, so return large integers as strings.
    * @throws {QuorlockError} QUORLOCK_STALE if a larger token was seen, which is in `currentFence`. Nothing changed.

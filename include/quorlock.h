@@ -2056,7 +2056,34 @@ quorlock_status quorlock_atomic_transfer(const struct quorlock_client *client,
                                          bool *applied);
 
 /**
- * Sets `key` to `value`, unless the key has been written with a larger fencing token. An equal token is accepted. The largest
+ * Runs the Lua `script` atomically, and at most once. It takes one round trip once the server has cached the script, and never
+ * conflicts, so it suits a hot key. The script gets the `n` `keys`, at least one, as KEYS and `argv` as ARGV. `argvlen` has the
+ * lengths of the `argc` arguments, or is NULL if they are NUL-terminated. `value` receives the result, which you must free.
+ *
+ * QUORLOCK_REFUSED with QUORLOCK_OUTCOME_UNKNOWN means that the script failed, and its earlier writes remain. The other errors
+ * are those of quorlock_atomic_compare_and_set.
+ */
+quorlock_status quorlock_atomic_eval(const struct quorlock_client *client,
+                                     const char *const *keys,
+                                     size_t n,
+                                     const char *script,
+                                     size_t argc,
+                                     const char *const *argv,
+                                     const size_t *argvlen,
+                                     struct quorlock_value **value);
+
+/**
+ * Reads the string at `key` and records `fence`, so that no former holder can write afterwards. Use it before
+ * quorlock_atomic_fenced_set in a read-modify-write, and only with an exclusive lease. It writes {KEY}:fence, also if the key does
+ * not exist. `value`, which you must free, then has the type QUORLOCK_TYPE_NIL. The errors are those of quorlock_atomic_fenced_set.
+ */
+quorlock_status quorlock_atomic_fenced_get(const struct quorlock_client *client,
+                                           const char *key,
+                                           uint64_t fence,
+                                           struct quorlock_value **value);
+
+/**
+ * Sets `key` to `value`, unless a larger fencing token has been seen for it. An equal token is accepted. The largest
  * token is stored at {KEY}:fence. With `ttl_ms` 0, the key keeps its current TTL.
  *
  * Returns QUORLOCK_STALE, and changes nothing, if a larger token was seen; see quorlock_last_error_current_fence. Returns
@@ -2070,7 +2097,7 @@ quorlock_status quorlock_atomic_fenced_set(const struct quorlock_client *client,
                                            uint32_t ttl_ms);
 
 /**
- * Runs the Lua `script` atomically, unless the first of the `n` `keys` has been written with a larger fencing token. Only that
+ * Runs the Lua `script` atomically, unless a larger fencing token has been seen for the first of the `n` `keys`. Only that
  * key is fenced. The script gets `keys` as KEYS and `argv` as ARGV. `argvlen` has the lengths of the `argc` arguments, or is
  * NULL if they are NUL-terminated. `value` receives the result, which you must free.
  *

@@ -6,7 +6,7 @@ use crate::error::{boundary, quorlock_status};
 use crate::ffi::{Out, borrowed, byte_strings, bytes, optional_bytes, owned, required, text, texts};
 use crate::options::ttl;
 use crate::value::quorlock_value;
-use core_::{Atomic, Result};
+use core_::{Atomic, Result, Value};
 use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
 
@@ -169,7 +169,57 @@ pub unsafe extern "C" fn quorlock_atomic_transfer(
     })
 }
 
-/// Sets `key` to `value`, unless the key has been written with a larger fencing token. An equal token is accepted. The largest
+/// Runs the Lua `script` atomically, and at most once. It takes one round trip once the server has cached the script, and never
+/// conflicts, so it suits a hot key. The script gets the `n` `keys`, at least one, as KEYS and `argv` as ARGV. `argvlen` has the
+/// lengths of the `argc` arguments, or is NULL if they are NUL-terminated. `value` receives the result, which you must free.
+///
+/// QUORLOCK_REFUSED with QUORLOCK_OUTCOME_UNKNOWN means that the script failed, and its earlier writes remain. The other errors
+/// are those of quorlock_atomic_compare_and_set.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_atomic_eval(
+    client: Option<&quorlock_client>,
+    keys: *const *const c_char,
+    n: usize,
+    script: *const c_char,
+    argc: usize,
+    argv: *const *const c_char,
+    argvlen: *const usize,
+    value: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
+) -> quorlock_status {
+    boundary(client, || {
+        let value = Out::required("value", value, None)?;
+        // SAFETY: the caller passes `n` keys and a script, all NUL-terminated.
+        let (keys, script) = unsafe { (owned(texts("keys", keys, n)?), text("script", script)?.to_owned()) };
+        // SAFETY: the caller passes `argc` strings, with their lengths or NUL-terminated.
+        let args = owned(unsafe { byte_strings("argv", argc, argv, argvlen) }?);
+        let (atomic, request) = atomic(client)?;
+        let eval = async move { atomic.eval(&borrowed(&keys), &script, &borrowed(&args)).await };
+        request.perform(eval, move |result| value.set(Some(Box::new(result.into()))))
+    })
+}
+
+/// Reads the string at `key` and records `fence`, so that no former holder can write afterwards. Use it before
+/// quorlock_atomic_fenced_set in a read-modify-write, and only with an exclusive lease. It writes {KEY}:fence, also if the key does
+/// not exist. `value`, which you must free, then has the type QUORLOCK_TYPE_NIL. The errors are those of quorlock_atomic_fenced_set.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_atomic_fenced_get(
+    client: Option<&quorlock_client>,
+    key: *const c_char,
+    fence: u64,
+    value: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
+) -> quorlock_status {
+    boundary(client, || {
+        let value = Out::required("value", value, None)?;
+        // SAFETY: the caller passes a NUL-terminated string.
+        let key = unsafe { text("key", key) }?.to_owned();
+        let (atomic, request) = atomic(client)?;
+        request.perform(async move { atomic.fenced_get(&key, fence).await }, move |bytes| {
+            value.set(Some(Box::new(bytes.map_or(Value::Nil, Value::Bytes).into())))
+        })
+    })
+}
+
+/// Sets `key` to `value`, unless a larger fencing token has been seen for it. An equal token is accepted. The largest
 /// token is stored at {KEY}:fence. With `ttl_ms` 0, the key keeps its current TTL.
 ///
 /// Returns QUORLOCK_STALE, and changes nothing, if a larger token was seen; see quorlock_last_error_current_fence. Returns
@@ -193,7 +243,7 @@ pub unsafe extern "C" fn quorlock_atomic_fenced_set(
     })
 }
 
-/// Runs the Lua `script` atomically, unless the first of the `n` `keys` has been written with a larger fencing token. Only that
+/// Runs the Lua `script` atomically, unless a larger fencing token has been seen for the first of the `n` `keys`. Only that
 /// key is fenced. The script gets `keys` as KEYS and `argv` as ARGV. `argvlen` has the lengths of the `argc` arguments, or is
 /// NULL if they are NUL-terminated. `value` receives the result, which you must free.
 ///

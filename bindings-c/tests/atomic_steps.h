@@ -245,12 +245,8 @@ static int fenced_set(actor *a, const words *w, result *r) {
                                       ms_of(option(w, 5, "ttl"), 0));
 }
 
-static int fenced_update(actor *a, const words *w, result *r) {
-    list keys = keys_of(w->at[2]), args = {0};
-    quorlock_value *value = NULL;
-    for (int i = 5; i < w->n; i++) push(&args, w->at[i]);
-    int status = quorlock_atomic_fenced_update(a->client, keys.at, keys.n, (uint64_t)number(w->at[3]), w->at[4], args.n,
-                                               args.at, args.len, &value);
+/* Reports a call's value, and frees it. */
+static int report_value(int status, quorlock_value *value, result *r) {
     if (status == QUORLOCK_OK) {
         FILE *out = fmemopen(r->value, sizeof r->value, "w");
         show(value, out);
@@ -258,6 +254,29 @@ static int fenced_update(actor *a, const words *w, result *r) {
     }
     quorlock_value_free(value);
     return status;
+}
+
+static int eval(actor *a, const words *w, result *r) {
+    list keys = keys_of(w->at[2]), args = {0};
+    quorlock_value *value = NULL;
+    for (int i = 4; i < w->n; i++) push(&args, w->at[i]);
+    int status = quorlock_atomic_eval(a->client, keys.at, keys.n, w->at[3], args.n, args.at, args.len, &value);
+    return report_value(status, value, r);
+}
+
+static int fenced_get(actor *a, const words *w, result *r) {
+    quorlock_value *value = NULL;
+    int status = quorlock_atomic_fenced_get(a->client, w->at[2], (uint64_t)number(w->at[3]), &value);
+    return report_value(status, value, r);
+}
+
+static int fenced_update(actor *a, const words *w, result *r) {
+    list keys = keys_of(w->at[2]), args = {0};
+    quorlock_value *value = NULL;
+    for (int i = 5; i < w->n; i++) push(&args, w->at[i]);
+    int status = quorlock_atomic_fenced_update(a->client, keys.at, keys.n, (uint64_t)number(w->at[3]), w->at[4], args.n,
+                                               args.at, args.len, &value);
+    return report_value(status, value, r);
 }
 
 static int gate(actor *a, const words *w, result *r) {
@@ -275,6 +294,8 @@ static const named_verb atomic_verbs[] = {
     {"transfer", transfer},
     {"transaction", transaction},
     {"replace", replace},
+    {"eval", eval},
+    {"fenced_get", fenced_get},
     {"fenced_set", fenced_set},
     {"fenced_update", fenced_update},
     {"gate", gate},

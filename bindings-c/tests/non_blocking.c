@@ -239,6 +239,10 @@ static void atomic_updates_do_not_block(void) {
     COMPLETES(OK, quorlock_atomic_fenced_set(CLIENT, "f", "v", 1, 7, 0));
     COMPLETES(STALE, quorlock_atomic_fenced_set(CLIENT, "f", "v", 1, 6, 0));
     CHECK(quorlock_last_error_current_fence() == 7);
+    COMPLETES(OK, quorlock_atomic_eval(CLIENT, (const char *[]){"e"}, 1, "return redis.call('SET', KEYS[1], ARGV[1])", WORDS("y"), NULL, &value));
+    check_bytes(value, "OK");
+    COMPLETES(OK, quorlock_atomic_fenced_get(CLIENT, "e", 7, &value));
+    check_bytes(value, "y");
     COMPLETES(OK, quorlock_atomic_fenced_update(CLIENT, (const char *[]){"f"}, 1, 7, "return ARGV[1]", WORDS("x"), NULL, &value));
     check_bytes(value, "x");
 

@@ -71,6 +71,14 @@ static void null_in_each_place_of_atomic(quorlock_client *client) {
     quorlock_value *value = (quorlock_value *)-1;
     INVALID_FOR("client", quorlock_atomic_fenced_update(NULL, keys, 1, 1, "return 1", 0, NULL, NULL, &value));
     CHECK(value == NULL);
+    INVALID_FOR("client", quorlock_atomic_eval(NULL, keys, 1, "return 1", 0, NULL, NULL, &value));
+    INVALID_FOR("keys", quorlock_atomic_eval(client, NULL, 1, "return 1", 0, NULL, NULL, &value));
+    INVALID_FOR("script", quorlock_atomic_eval(client, keys, 1, NULL, 0, NULL, NULL, &value));
+    INVALID_FOR("argv", quorlock_atomic_eval(client, keys, 1, "return 1", 1, NULL, NULL, &value));
+    INVALID_FOR("value", quorlock_atomic_eval(client, keys, 1, "return 1", 0, NULL, NULL, NULL));
+    INVALID_FOR("client", quorlock_atomic_fenced_get(NULL, "k", 1, &value));
+    INVALID_FOR("key", quorlock_atomic_fenced_get(client, NULL, 1, &value));
+    INVALID_FOR("value", quorlock_atomic_fenced_get(client, "k", 1, NULL));
     INVALID_FOR("keys", quorlock_atomic_fenced_update(client, NULL, 1, 1, "return 1", 0, NULL, NULL, &value));
     INVALID_FOR("keys[1]", quorlock_atomic_fenced_update(client, keys, 2, 1, "return 1", 0, NULL, NULL, &value));
     INVALID_FOR("script", quorlock_atomic_fenced_update(client, keys, 1, 1, NULL, 0, NULL, NULL, &value));
@@ -464,6 +472,8 @@ static void panic_in_each_body_of_atomic(quorlock_client *client) {
     PANICS(quorlock_atomic_decrement_from(client, "n", 1, 0, 1, 0, &a, &applied) == QUORLOCK_INTERNAL);
     PANICS(quorlock_atomic_increment_from(client, "n", 1, 0, 1, 0, &a, &applied) == QUORLOCK_INTERNAL);
     PANICS(quorlock_atomic_transfer(client, "n", "m", 1, &a, &b, &applied) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_atomic_eval(client, keys, 1, "return 1", 0, NULL, NULL, &no_value) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_atomic_fenced_get(client, "k", 1, &no_value) == QUORLOCK_INTERNAL);
     PANICS(quorlock_atomic_fenced_set(client, "k", "a", 1, 1, 0) == QUORLOCK_INTERNAL);
     PANICS(quorlock_atomic_fenced_update(client, keys, 1, 1, "return 1", 0, NULL, NULL, &no_value) ==
            QUORLOCK_INTERNAL);

@@ -26,8 +26,8 @@ fn atomic(args: &mut Args) -> Result<Atomic> {
     Ok(args.object::<Client>()?.atomic())
 }
 
-fn slices(words: &[Bytes]) -> Vec<&[u8]> {
-    words.iter().map(AsRef::as_ref).collect()
+fn slices<T: std::ops::Deref>(words: &[T]) -> Vec<&T::Target> {
+    words.iter().map(T::deref).collect()
 }
 
 pub fn compare_and_set(args: &mut Args) -> Result<Work> {
@@ -73,6 +73,17 @@ pub fn transfer(args: &mut Args) -> Result<Work> {
     )
 }
 
+pub fn eval(args: &mut Args) -> Result<Work> {
+    let (atomic, keys) = (atomic(args)?, args.get::<Vec<String>>("keys")?);
+    let (script, words) = (args.get::<String>("script")?, args.get::<Vec<Bytes>>("args")?);
+    work(async move { atomic.eval(&slices(&keys), &script, &slices(&words)).await })
+}
+
+pub fn fenced_get(args: &mut Args) -> Result<Work> {
+    let (atomic, key, fence) = (atomic(args)?, args.get::<String>("key")?, args.get("fence")?);
+    work(async move { Ok(atomic.fenced_get(&key, fence).await?.map(Value::Bytes)) })
+}
+
 pub fn fenced_set(args: &mut Args) -> Result<Work> {
     let (atomic, key, value) = (atomic(args)?, args.get::<String>("key")?, args.get::<Bytes>("value")?);
     let (fence, ttl) = (args.get("fence")?, args.get("ttl")?);
@@ -82,10 +93,7 @@ pub fn fenced_set(args: &mut Args) -> Result<Work> {
 pub fn fenced_update(args: &mut Args) -> Result<Work> {
     let (atomic, keys, fence) = (atomic(args)?, args.get::<Vec<String>>("keys")?, args.get("fence")?);
     let (script, words) = (args.get::<String>("script")?, args.get::<Vec<Bytes>>("args")?);
-    work(async move {
-        let keys: Vec<_> = keys.iter().map(String::as_str).collect();
-        atomic.fenced_update(&keys, fence, &script, &slices(&words)).await
-    })
+    work(async move { atomic.fenced_update(&slices(&keys), fence, &script, &slices(&words)).await })
 }
 
 pub fn create_transaction(args: &mut Args) -> Result<Value> {

@@ -112,6 +112,8 @@ fn prepare(args: &mut Args) -> Result<Work> {
         "atomic.decrement" => atomic::decrement,
         "atomic.increment" => atomic::increment,
         "atomic.transfer" => atomic::transfer,
+        "atomic.eval" => atomic::eval,
+        "atomic.fencedGet" => atomic::fenced_get,
         "atomic.fencedSet" => atomic::fenced_set,
         "atomic.fencedUpdate" => atomic::fenced_update,
         "transaction.attempt" => atomic::attempt,

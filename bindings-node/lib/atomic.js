@@ -97,6 +97,19 @@ class Atomic {
     }
   }
 
+  async eval(keys, script, args = []) {
+    checkStrings('keys', keys)
+    check('script', script, is.string)
+    const given = words('args', args)
+    return await run(this, (number) => this.#native.eval(number, keys, script, given))
+  }
+
+  async fencedGet(key, fence) {
+    check('key', key, is.string)
+    check('fence', fence, is.fence)
+    return await run(this, (number) => this.#native.fencedGet(number, key, fence))
+  }
+
   async fencedSet(key, value, fence, options) {
     check('key', key, is.string)
     value = stored('value', value)

@@ -122,6 +122,25 @@ impl Atomic {
         or_failure(begun.map(|replacement| Replacement::new(replacement, self.port.clone())))
     }
 
+    /// Starts running a script. Resolves to its result.
+    #[napi(catch_unwind)]
+    pub fn eval(&self, call: f64, keys: Vec<String>, script: String, args: Vec<Bytes<'_>>) {
+        let (atomic, args) = (self.atomic.clone(), byte_strings(args));
+        let eval = async move {
+            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+            atomic.eval(&keys, &script, &slices(&args)).await
+        };
+        self.port.run(call, eval, Reply::from);
+    }
+
+    /// Starts reading a string and recording the fence. Resolves to its bytes, or null.
+    #[napi(catch_unwind)]
+    pub fn fenced_get(&self, call: f64, key: String, fence: f64) {
+        let atomic = self.atomic.clone();
+        let get = async move { atomic.fenced_get(&key, fence as u64).await };
+        self.port.run(call, get, |bytes| bytes.map(|bytes| Reply::from(quorlock::Value::Bytes(bytes))));
+    }
+
     /// Starts setting a value unless a larger fence was seen.
     #[napi(catch_unwind)]
     pub fn fenced_set(&self, call: f64, key: String, value: Bytes<'_>, fence: f64, ttl: Option<f64>) {

@@ -508,6 +508,8 @@ const verbs = {
   transfer: (atomic) => atomic.transfer('k', 'l', 1),
   transaction: (atomic) => atomic.transaction(['k'], (tx) => tx.queue('SET', 'k', 1)),
   replace: (atomic) => atomic.replace('k', 'set', ['a']),
+  eval: (atomic) => atomic.eval(['k'], 'return 1'),
+  fencedGet: (atomic) => atomic.fencedGet('k', 1),
   fencedSet: (atomic) => atomic.fencedSet('k', 'a', 1),
   fencedUpdate: (atomic) => atomic.fencedUpdate(['k'], 1, 'return 1'),
 }

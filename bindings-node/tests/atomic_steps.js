@@ -19,7 +19,7 @@ class AtomicSteps {
   }
 
   has(verb) {
-    return /^(cas|decrement|increment|transfer|transaction|replace|fenced_set|fenced_update|gate)$/.test(verb)
+    return /^(cas|decrement|increment|transfer|transaction|replace|eval|fenced_get|fenced_set|fenced_update|gate)$/.test(verb)
   }
 
   call(actor, client, verb, words) {
@@ -90,6 +90,14 @@ class AtomicSteps {
       }
     }
     return `${await atomic.replace(key, kind, width === 2 ? pairs() : flat(), options(chosen))}`
+  }
+
+  async eval(atomic, keys, script, ...args) {
+    return shown(await atomic.eval(keys.split(','), script, args.map(bytes)))
+  }
+
+  async fenced_get(atomic, key, fence) {
+    return shown(await atomic.fencedGet(key, Number(fence)))
   }
 
   async fenced_set(atomic, key, value, fence, ...rest) {

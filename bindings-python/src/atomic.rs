@@ -5,7 +5,7 @@ use crate::convert;
 use crate::errors;
 use crate::replacement::Replacement;
 use crate::transaction::Attempts;
-use crate::value::reply;
+use crate::value::{borrowed, reply};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use quorlock::atomic::{Kind, TransactionOptions};
@@ -116,6 +116,17 @@ impl Atomic {
         Kind::from_name(&kind).and_then(begin).map_err(|error| errors::to_python(py, error))
     }
 
+    fn eval(&self, keys: Bound<'_, PyAny>, script: Bound<'_, PyAny>, args: Bound<'_, PyAny>) -> PyResult<Call> {
+        let (atomic, keys) = (self.0.clone(), convert::texts("keys", &keys, MAX_KEYS)?);
+        let (script, args) = (convert::text("script", &script)?, convert::command_arguments("args", &args)?);
+        Ok(Call::new(async move { atomic.eval(&borrowed(&keys), &script, &borrowed(&args)).await }, reply))
+    }
+
+    fn fenced_get(&self, key: Bound<'_, PyAny>, fence: Bound<'_, PyAny>) -> PyResult<Call> {
+        let (atomic, key, fence) = (self.0.clone(), convert::text("key", &key)?, convert::fence(&fence)?);
+        Ok(Call::new(async move { atomic.fenced_get(&key, fence).await }, |py, value| value.into_py_any(py)))
+    }
+
     fn fenced_set(
         &self,
         key: Bound<'_, PyAny>,
@@ -139,11 +150,7 @@ impl Atomic {
         let (atomic, keys) = (self.0.clone(), convert::texts("keys", &keys, MAX_KEYS)?);
         let (fence, script) = (convert::fence(&fence)?, convert::text("script", &script)?);
         let args = convert::command_arguments("args", &args)?;
-        let updated = async move {
-            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-            let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
-            atomic.fenced_update(&keys, fence, &script, &args).await
-        };
+        let updated = async move { atomic.fenced_update(&borrowed(&keys), fence, &script, &borrowed(&args)).await };
         Ok(Call::new(updated, reply))
     }
 }

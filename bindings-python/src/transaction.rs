@@ -3,7 +3,7 @@
 use crate::call::Call;
 use crate::convert;
 use crate::errors;
-use crate::value::reply;
+use crate::value::{borrowed, reply};
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -70,16 +70,12 @@ impl Transaction {
 
     #[pyo3(signature = (*command))]
     fn read(&self, py: Python<'_>, command: Bound<'_, PyTuple>) -> PyResult<Call> {
-        self.start_read(py, &slices(&convert::command_arguments("command", &command)?))
+        self.start_read(py, &borrowed(&convert::command_arguments("command", &command)?))
     }
 
     #[pyo3(signature = (*command))]
     fn queue(&self, py: Python<'_>, command: Bound<'_, PyTuple>) -> PyResult<()> {
         let command = convert::command_arguments("command", &command)?;
-        self.core.queue(&slices(&command)).map_err(|error| errors::to_python(py, error))
+        self.core.queue(&borrowed(&command)).map_err(|error| errors::to_python(py, error))
     }
-}
-
-fn slices(command: &[Vec<u8>]) -> Vec<&[u8]> {
-    command.iter().map(Vec::as_slice).collect()
 }

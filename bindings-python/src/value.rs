@@ -16,3 +16,8 @@ pub fn reply(py: Python<'_>, value: Value) -> PyResult<Py<PyAny>> {
         }
     }
 }
+
+/// Borrows keys or arguments as the core takes them.
+pub fn borrowed<T: std::ops::Deref>(items: &[T]) -> Vec<&T::Target> {
+    items.iter().map(T::deref).collect()
+}

@@ -89,6 +89,12 @@ class AtomicSteps:
             content = ((member, float(score)) for member, score in content)
         return str(self.finish(atomic.replace(key, kind, content, **options(chosen))))
 
+    def eval(self, atomic: Any, keys: str, script: str, *args: str) -> str:
+        return shown(self.finish(atomic.eval(keys.split(","), script, [raw(arg) for arg in args])))
+
+    def fenced_get(self, atomic: Any, key: str, fence: str) -> str:
+        return shown(self.finish(atomic.fenced_get(key, int(fence))))
+
     def fenced_set(self, atomic: Any, key: str, new: str, fence: str, *rest: str) -> str:
         self.finish(atomic.fenced_set(key, raw(new), int(fence), **options(rest)))
         return "ok"

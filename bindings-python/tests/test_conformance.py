@@ -28,7 +28,7 @@ ON_A_CLUSTER = [
 ]
 WORD = re.compile(r'(?:"(?:\\.|[^"\\])*"(?:\*\d+)?|[^\s"])+')
 PIECE = re.compile(r'"((?:\\.|[^"\\])*)"(?:\*(\d+))?|([^"]+)')
-ATOMIC = "cas decrement increment transfer transaction replace fenced_set fenced_update gate".split()
+ATOMIC = "cas decrement increment transfer transaction replace eval fenced_get fenced_set fenced_update gate".split()
 USES = "holders available campaign run leader watch begin finish result forget".split()
 TIMES = {"ttl", "wait", "server_timeout", "claim_window", "max_ttl", "keep_fence", "max_hold", "timeout", "drain", "per"}
 TIMES |= {"lock_delay", "keep", "retry_after", "at_least_for", "every"}

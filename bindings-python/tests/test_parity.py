@@ -27,7 +27,7 @@ VERBS = {
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}
     | {"release", "export", "wait_lost", "names", "downgrade"},
     quorlock.Atomic: {"compare_and_set", "decrement_if_at_least", "increment_if_at_most", "transfer", "transaction"}
-    | {"replace", "fenced_set", "fenced_update"},
+    | {"replace", "eval", "fenced_get", "fenced_set", "fenced_update"},
     quorlock.Transaction: {"attempt", "get", "read", "queue"},
     quorlock.RateLimit: {"name", "take", "acquire", "peek", "reset", "give_back", "plus"},
     quorlock.Semaphore: {"name", "acquire", "try_acquire", "holders", "available"},

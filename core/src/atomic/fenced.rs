@@ -1,4 +1,4 @@
-//! Writes that reject a stale fencing token. The server checks the token and writes in one step.
+//! Reads, writes and scripts that reject a stale fencing token in the same step, and the same scripts without a token.
 
 use super::fence_gate::check_fence;
 use super::handle::{Atomic, backend, check_key, check_keys, check_ttl};
@@ -10,6 +10,27 @@ use crate::limits::{MAX_ARGUMENTS, check_count};
 use std::time::Duration;
 
 impl Atomic {
+    /// Reads the string at `key` and records `fence`, unless a larger fencing token has been seen for it. Returns `None`
+    /// if the key does not exist.
+    ///
+    /// Use it before [`Atomic::fenced_set`] in a read-modify-write. After a plain read, a former holder could still
+    /// write, and that update would be lost.
+    ///
+    /// **It writes** the token, also if the key does not exist, so it needs write permission. Use it only with exclusive
+    /// leases: a reader shares the last writer's token, and one permit of a semaphore would make the earlier ones stale.
+    ///
+    /// # Errors
+    /// As for [`Atomic::fenced_set`].
+    pub async fn fenced_get(&self, key: &str, fence: u64) -> Result<Option<Vec<u8>>> {
+        check_key("key", key)?;
+        check_fence(fence)?;
+        match self.run("read", key, |context| backend(context).fenced_get(key, fence)).await? {
+            FencedReply::Admitted(Ok(Value::Bytes(value))) => Ok(Some(value)),
+            FencedReply::Admitted(_) => Ok(None),
+            FencedReply::Stale(current) => Err(stale(key, fence, current)),
+        }
+    }
+
     /// Sets `key` to `value` unless a larger fencing token has been seen for it.
     ///
     /// This stops a holder that was paused past its lease from overwriting a later holder's fenced write. An equal
@@ -48,19 +69,36 @@ impl Atomic {
     /// - [`Refused`](crate::ErrorKind::Refused), with the outcome [unknown](Outcome::Unknown): the script failed
     ///   partway. Its earlier writes are not rolled back.
     pub async fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Result<Value> {
+        self.run_script(keys, Some(fence), script, args).await
+    }
+
+    /// Runs the Lua `script` atomically and at most once, with `keys` as KEYS and `args` as ARGV, and returns its result.
+    ///
+    /// It takes one round trip once the server has cached the script, and never conflicts, so it suits a hot key. Pass at
+    /// least one key, and every key that the script uses.
+    ///
+    /// # Errors
+    /// See [`Atomic`]. If the script has started, the outcome is [unknown](Outcome::Unknown), and its earlier writes remain.
+    /// - [`Refused`](crate::ErrorKind::Refused): the script failed, or raised or returned an error of its own.
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server aborted it with a temporary error, such as OOM.
+    pub async fn eval(&self, keys: &[&str], script: &str, args: &[&[u8]]) -> Result<Value> {
+        self.run_script(keys, None, script, args).await
+    }
+
+    async fn run_script(&self, keys: &[&str], fence: Option<u64>, script: &str, args: &[&[u8]]) -> Result<Value> {
         check_keys(keys)?;
         check_count("args", args.len(), MAX_ARGUMENTS)?;
-        check_fence(fence)?;
+        fence.map(check_fence).transpose()?;
         if script.trim_start().starts_with("#!") {
-            let reason = "must not begin with a #! line, because it runs inside the fence check";
+            let reason = "must not begin with a #! line, because it runs inside a Lua function";
             return Err(Error::invalid("script", "#!…", reason));
         }
-        match self.run("update", keys[0], |context| backend(context).fenced_update(keys, fence, script, args)).await? {
+        match self.run("update", keys[0], |context| backend(context).eval(keys, fence, script, args)).await? {
             FencedReply::Admitted(result) => result.map_err(|cause| {
                 let message = format!("the script failed: {}", truncate_middle(cause));
                 Error::new(ErrorKind::Refused, message).with_name(keys[0]).with_outcome(Outcome::Unknown)
             }),
-            FencedReply::Stale(current) => Err(stale(keys[0], fence, current)),
+            FencedReply::Stale(current) => Err(stale(keys[0], fence.unwrap_or_default(), current)),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Atomic updates on a single server: compare-and-set, bounded counters, transfers, transactions, fenced writes and whole-value
-//! replacement.
+//! Atomic updates on a single server: compare-and-set, bounded counters, transfers, transactions, scripts, fenced reads and
+//! writes, and whole-value replacement.
 //!
 //! Each operation runs at most once: it is never resent when its reply is missing. The error's [outcome](crate::Error::outcome) then shows
 //! whether it may have been applied.

@@ -21,8 +21,9 @@ pub(crate) trait AtomicUpdates {
     /// Replies with both new values, or `None` if `from` has less than `amount`.
     fn transfer(&self, from: &str, to: &str, amount: i64) -> Update<Option<(i64, i64)>>;
     fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Update<FencedReply>;
-    /// Runs the caller's `script` behind the fence check of the first key.
-    fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Update<FencedReply>;
+    fn fenced_get(&self, key: &str, fence: u64) -> Update<FencedReply>;
+    /// Runs the caller's `script`. A `fence` is first checked and recorded for the first key.
+    fn eval(&self, keys: &[&str], fence: Option<u64>, script: &str, args: &[&[u8]]) -> Update<FencedReply>;
 
     /// Picks a unique shadow key for `key`, without a network call.
     fn new_shadow(&self, key: &str, kind: Kind) -> Shadow;
@@ -86,7 +87,7 @@ pub(crate) enum Bound {
 pub(crate) type Start = (i64, Option<Duration>);
 
 pub(crate) enum FencedReply {
-    /// Has the result of the caller's script, or the error that it returned.
+    /// Has the value that was read, the result of the caller's script, or the error that it returned.
     Admitted(Result<Value, String>),
     /// The server has seen this larger fencing token.
     Stale(u64),

@@ -110,7 +110,17 @@ impl Atomic {
         self.0.replace(key, kind, ttl).map(Replacement)
     }
 
-    /// Sets `key`, or fails with Stale if it was written with a larger fencing token. See [`crate::Atomic::fenced_set`].
+    /// Runs a Lua script atomically and at most once, and returns its result. See [`crate::Atomic::eval`].
+    pub fn eval(&self, keys: &[&str], script: &str, args: &[&[u8]]) -> Result<Value> {
+        wait(self.0.eval(keys, script, args))
+    }
+
+    /// Reads `key` and writes the fencing token of an exclusive lease, or fails with Stale. See [`crate::Atomic::fenced_get`].
+    pub fn fenced_get(&self, key: &str, fence: u64) -> Result<Option<Vec<u8>>> {
+        wait(self.0.fenced_get(key, fence))
+    }
+
+    /// Sets `key`, or fails with Stale if a larger fencing token has been seen. See [`crate::Atomic::fenced_set`].
     pub fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Result<()> {
         wait(self.0.fenced_set(key, value, fence, ttl))
     }

@@ -177,6 +177,7 @@ impl State {
         if self.lacks_connection() {
             return Err(no_attempt());
         }
+        // The body may end on another thread, so the check and the push are one step.
         let mut progress = self.progress.locked();
         progress.check_body(body)?;
         check_count("queued commands", progress.queued.len() + 1, MAX_QUEUED_COMMANDS)?;

@@ -35,6 +35,8 @@ impl AtomicSteps {
             "transfer" => self.transfer(args).await,
             "transaction" => self.transaction(args).await,
             "replace" => self.replace(args).await,
+            "eval" => self.eval(args).await,
+            "fenced_get" => self.fenced_get(args).await,
             "fenced_set" => self.fenced_set(args).await,
             "fenced_update" => self.fenced_update(args).await,
             "gate" => self.admit(args),
@@ -130,6 +132,18 @@ impl AtomicSteps {
         }
         add(&new, parts).await?;
         word(&new.commit().await?.to_string())
+    }
+
+    async fn eval(&self, args: &[String]) -> Result<Outcome> {
+        let [keys, script, args @ ..] = args else { panic!("eval KEYS SCRIPT") };
+        let keys: Vec<&str> = keys.split(',').collect();
+        let args: Vec<_> = args.iter().map(|arg| bytes(arg)).collect();
+        let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+        word(&shown(&self.atomic.eval(&keys, script, &args).await?))
+    }
+
+    async fn fenced_get(&self, args: &[String]) -> Result<Outcome> {
+        word(&shown(&self.atomic.fenced_get(&args[0], fence(&args[1])).await?.map_or(Value::Nil, Value::Bytes)))
     }
 
     async fn fenced_set(&self, args: &[String]) -> Result<Outcome> {

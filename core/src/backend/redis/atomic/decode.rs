@@ -2,6 +2,7 @@
 
 use crate::backend::atomic::{FencedReply, UpdateError};
 use crate::backend::hash_tag::hash_slot;
+use crate::backend::redis::connection::proxy::is_rejection;
 use crate::backend::redis::errors::classify_reply;
 use crate::backend::redis::reply::Reply;
 use crate::backend::value::Value;
@@ -10,6 +11,7 @@ use crate::error::{Error, ErrorKind, Outcome};
 use redis::Value as Raw;
 
 pub(super) type Decoded<T> = Result<T, UpdateError>;
+pub(super) type DecodeError = fn(BackendError, &[String]) -> UpdateError;
 
 /// Reads a 64-bit integer that a script returns as a string.
 pub(super) fn integer(reply: &Reply, index: usize) -> Decoded<i64> {
@@ -58,7 +60,7 @@ pub(super) fn error(error: BackendError, keys: &[String]) -> UpdateError {
     let first = &keys[0];
     let kind = match (&*error.code, keys.iter().find(|key| hash_slot(key) != hash_slot(first))) {
         // The server reports this before it runs anything. If `keys` share a slot, it is about one of the caller's own commands.
-        ("CROSSSLOT", Some(other)) => {
+        ("CROSSSLOT", Some(other)) if !error.script_aborted => {
             let keys = format!("{first:?} (slot {}) and {other:?} (slot {})", hash_slot(first), hash_slot(other));
             let reason = "must be in the same Redis Cluster slot: give them a common hash tag, as in {42}:a and {42}:b";
             return UpdateError::Other(Error::invalid("keys", keys, reason).with_outcome(Outcome::NotApplied));
@@ -70,4 +72,10 @@ pub(super) fn error(error: BackendError, keys: &[String]) -> UpdateError {
     };
     let outcome = if error.maybe_applied || error.script_aborted { Outcome::Unknown } else { Outcome::NotApplied };
     UpdateError::Server { kind, cause: error.cause, outcome }
+}
+
+/// Like [`error`], but a code of the script's own is Refused. From `fenced_update`, released programs expect Unavailable for it.
+pub(super) fn eval_error(failure: BackendError, keys: &[String]) -> UpdateError {
+    let is_own = failure.script_aborted && !is_rejection(&failure.code);
+    error(BackendError { permanent: failure.permanent || is_own, ..failure }, keys)
 }

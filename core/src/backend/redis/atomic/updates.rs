@@ -1,6 +1,6 @@
 //! Implements [`AtomicUpdates`] for Redis: each update is one script or native command.
 
-use super::decode::{self, Decoded, integer};
+use super::decode::{self, DecodeError, Decoded, integer};
 use super::transaction;
 use crate::backend::atomic::{
     AtomicUpdates, Bound, CompareAndSet, FencedReply, Kind, Shadow, Start, TransactionConnection, Update,
@@ -24,8 +24,18 @@ const SHADOW_TTL: Duration = Duration::from_secs(60);
 impl Redis {
     /// Sends `call` when the result is polled. Errors refer to `keys`.
     fn update<T: 'static>(&self, call: Call, keys: &[&str], decode: fn(Reply) -> Decoded<T>) -> Update<T> {
+        self.update_or(call, keys, decode, decode::error)
+    }
+
+    fn update_or<T: 'static>(
+        &self,
+        call: Call,
+        keys: &[&str],
+        decode: fn(Reply) -> Decoded<T>,
+        fail: DecodeError,
+    ) -> Update<T> {
         let (link, keys): (_, Vec<_>) = (self.link.clone(), keys.iter().map(|&key| key.to_owned()).collect());
-        Box::pin(async move { decode(link.run(Arc::new(call)).await.map_err(|error| decode::error(error, &keys))?) })
+        Box::pin(async move { decode(link.run(Arc::new(call)).await.map_err(|error| fail(error, &keys))?) })
     }
 }
 
@@ -74,7 +84,17 @@ impl AtomicUpdates for Redis {
         self.update(call.with((value, fence, MIN_FENCE_TTL.as_millis(), millis(ttl))), &keys, decode::fenced)
     }
 
-    fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Update<FencedReply> {
+    fn fenced_get(&self, key: &str, fence: u64) -> Update<FencedReply> {
+        let keys = [key, &sibling_key(key, "fence")];
+        let call = Call::at_most_once(&lua::FENCED_GET, &keys);
+        self.update(call.with((fence, MIN_FENCE_TTL.as_millis())), &keys, decode::fenced)
+    }
+
+    fn eval(&self, keys: &[&str], fence: Option<u64>, script: &str, args: &[&[u8]]) -> Update<FencedReply> {
+        let Some(fence) = fence else {
+            let call = Call::user_script(lua::EVAL.with_user_script(script), keys);
+            return self.update_or(call.with(args), keys, decode::fenced, decode::eval_error);
+        };
         let fence_key = sibling_key(keys[0], "fence");
         let call = Call::user_script(lua::FENCED_UPDATE.with_user_script(script), &[&[&*fence_key], keys].concat());
         self.update(call.with((fence, MIN_FENCE_TTL.as_millis(), args)), keys, decode::fenced)

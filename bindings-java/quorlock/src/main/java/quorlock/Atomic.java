@@ -146,9 +146,47 @@ public final class Atomic {
     }
 
     /**
+     * Runs a Lua script atomically, and at most once. It takes one round trip once the server has cached the script, and never conflicts,
+     * so it suits a hot key.
+     *
+     * @param keys the script's KEYS: at least one, and every key that it uses
+     * @param args the script's ARGV: strings, byte arrays or numbers
+     * @throws ServerRefusedException if the script has failed. Its earlier writes are not rolled back.
+     */
+    public Reply eval(Collection<String> keys, String script, Object... args) {
+        return evalCall(keys, script, args).await();
+    }
+
+    /** The asynchronous form of {@link #eval}. */
+    public CompletableFuture<Reply> evalAsync(Collection<String> keys, String script, Object... args) {
+        return Errors.inFuture(() -> evalCall(keys, script, args).start());
+    }
+
+    private Call<Reply> evalCall(Collection<String> keys, String script, Object[] args) {
+        return write("atomic.eval", Reply::read, Errors.copy(keys), script, Words.all("args", args));
+    }
+
+    /**
+     * Reads a string and records your fencing token, so that no former holder can write afterwards. Use it before {@link #fencedSet} in a
+     * read-modify-write. It writes the token also if the key does not exist.
+     *
+     * @param fence the fencing token of an exclusive lease, not that of a reader or a semaphore's permit
+     * @return the value, for {@link Reply#text} or {@link Reply#bytes}, or an empty result if the key does not exist
+     * @throws StaleFenceException if a newer holder has recorded its token
+     */
+    public Optional<Reply> fencedGet(String key, long fence) {
+        return write("atomic.fencedGet", fields -> fields.optional(Reply::read), key, fence).await();
+    }
+
+    /** The asynchronous form of {@link #fencedGet}. */
+    public CompletableFuture<Optional<Reply>> fencedGetAsync(String key, long fence) {
+        return write("atomic.fencedGet", fields -> fields.optional(Reply::read), key, fence).start();
+    }
+
+    /**
      * Sets {@code key} to {@code value}, unless a larger fencing token has been seen for it.
      *
-     * @throws StaleFenceException if a newer holder has written
+     * @throws StaleFenceException if a newer holder has recorded its token
      */
     public void fencedSet(String key, String value, long fence) {
         fencedSet(key, value, fence, null);
@@ -182,7 +220,7 @@ public final class Atomic {
      * Runs a Lua script, unless a larger fencing token has been seen for the first of {@code keys}. Only that key is guarded.
      *
      * @param args the script's ARGV: strings, byte arrays or numbers
-     * @throws StaleFenceException if a newer holder has written
+     * @throws StaleFenceException if a newer holder has recorded its token
      * @throws ServerRefusedException if the script has failed. Its earlier writes are not rolled back.
      */
     public Reply fencedUpdate(Collection<String> keys, long fence, String script, Object... args) {

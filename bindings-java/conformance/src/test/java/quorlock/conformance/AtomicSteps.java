@@ -11,7 +11,7 @@ import quorlock.Atomic;
 final class AtomicSteps implements Step.Handler {
     @Override
     public Set<String> verbs() {
-        return Set.of("cas", "decrement", "increment", "transfer", "fenced_set", "fenced_update");
+        return Set.of("cas", "decrement", "increment", "transfer", "eval", "fenced_get", "fenced_set", "fenced_update");
     }
 
     @Override
@@ -33,6 +33,16 @@ final class AtomicSteps implements Step.Handler {
                 long amount = Long.parseLong(arguments.next());
                 return api.call(() -> atomic.transfer(key, to, amount), () -> atomic.transferAsync(key, to, amount))
                         .map(balances -> balances.from() + "," + balances.to()).orElse("none");
+            }
+            case "eval" -> {
+                List<String> keys = Words.commaSeparated(key);
+                String script = arguments.next();
+                Object[] args = Values.all(arguments.rest());
+                return Values.show(api.call(() -> atomic.eval(keys, script, args), () -> atomic.evalAsync(keys, script, args)));
+            }
+            case "fenced_get" -> {
+                long fence = Long.parseLong(arguments.next());
+                return api.call(() -> atomic.fencedGet(key, fence), () -> atomic.fencedGetAsync(key, fence)).map(Values::show).orElse("none");
             }
             case "fenced_set" -> {
                 byte[] value = Values.bytes(arguments.next());
