@@ -25,6 +25,7 @@ AIMS = {
     "M2one": CORRECT[:1],
     "M2scale": (FOUR_COMMANDS, *CORRECT),
     "M4": (NOBODY_STARVES, *CORRECT),
+    "atomic eval": tuple((f"{way} x fenced_update", f"{way}_fenced_x", AT_MOST, 1) for way in ("blocking", "async")),
     "article": CORRECT,
     "latency": CORRECT,
     # As multiples of the best of Redisson's three locks.

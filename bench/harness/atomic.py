@@ -28,6 +28,8 @@ def atomic():
                 **{way.replace(" ", "_"): med([row[way] for row in rows]) for way in rows[0]},
                 "blocking_x": med([row["blocking"] / row["raw blocking"] for row in rows]),
                 "async_x": med([row["async"] / row["raw async"] for row in rows]),
+                **{f"{way}_fenced_x": med([run[verb][way] / run["fenced_update"][way] for run in ok])
+                   for way in ("blocking", "async") if verb == "eval"},
             })
         if len(ok) < len(runs):
             save(peer, "atomic.note", {"errors": [run["error"] for run in runs if "error" in run]})

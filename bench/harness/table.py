@@ -200,9 +200,9 @@ def article(results):
 def atomic(results):
     yield from tab(
         "Atomic updates, the rate limit and the semaphore in Rust, one server, sequential calls: p50 in us (x: multiple of the plain redis crate)",
-        "operation | raw, blocking | quorlock, blocking | x | raw, async | quorlock, async | x",
+        "operation | raw, blocking | quorlock, blocking | x | raw, async | quorlock, async | x | aim",
         [[verb, fmt(d["raw_blocking"], 1), fmt(d["blocking"], 1), fmt(d["blocking_x"], 2), fmt(d["raw_async"], 1), fmt(d["async"], 1),
-          fmt(d["async_x"], 2)] for p, (verb,), d in found(results, "atomic") if verb != "note"])
+          fmt(d["async_x"], 2), verdict(f"atomic {verb}", d)] for p, (verb,), d in found(results, "atomic") if verb != "note"])
 
 
 def latency(results: dict) -> list[str]:

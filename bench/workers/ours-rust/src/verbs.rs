@@ -15,17 +15,23 @@ const TRANSFER: &str = "if tonumber(redis.call('get',KEYS[1]))<tonumber(ARGV[1])
                         return {redis.call('decrby',KEYS[1],ARGV[1]),redis.call('incrby',KEYS[2],ARGV[1])}";
 const FENCED: &str = "if tonumber(redis.call('get',KEYS[2]) or '0')>tonumber(ARGV[2]) then return 0 end \
                       redis.call('set',KEYS[2],ARGV[2]) redis.call('set',KEYS[1],ARGV[1]) return 1";
+const FENCED_CALL: &str = "if tonumber(redis.call('get',KEYS[2]) or '0')>tonumber(ARGV[2]) then return 0 end \
+                           redis.call('set',KEYS[2],ARGV[2]) return redis.call(ARGV[1],KEYS[1])";
+const INCREMENT: &str = "return redis.call('incr',KEYS[1])";
 const TAKE: &str = "local t=redis.call('time') local now=t[1]*1000000+t[2] \
                     local full=math.max(tonumber(redis.call('get',KEYS[1]) or 0),now)+ARGV[1]*ARGV[2] \
                     if full-now>ARGV[3]*ARGV[2] then return {0,full-now-ARGV[3]*ARGV[2]} end \
                     redis.call('set',KEYS[1],string.format('%.0f',full),'PX',math.ceil((full-now)/1000)) return {1,0}";
-const VERBS: [&str; 8] = [
+const VERBS: [&str; 11] = [
     "compare_and_set",
     "decrement_if_at_least",
     "transfer",
     "transaction",
     "replace",
     "fenced_set",
+    "fenced_get",
+    "fenced_update",
+    "eval",
     "rate_limit",
     "semaphore",
 ];
@@ -48,9 +54,21 @@ fn script(file: &str) -> String {
 }
 
 /// The inputs of one operation. The value of its key starts at 0.
-struct Scripts([redis::Script; 7]);
+struct Scripts([redis::Script; 9]);
 
 impl Scripts {
+    /// The call that stands for `fenced_get`, `fenced_update` or `eval`. Each returns a number.
+    fn counter(&self, verb: &str, i: usize) -> redis::ScriptInvocation<'_> {
+        if verb == "eval" {
+            return self.0[8].key("m");
+        }
+        let (key, fence_key, command) =
+            if verb == "fenced_get" { ("n", "n:fence", "get") } else { ("m", "m:fence", "incr") };
+        let mut call = self.0[7].key(key);
+        call.key(fence_key).arg(command).arg(i + 1);
+        call
+    }
+
     /// The two calls of a semaphore, for a fresh owner.
     fn permit(&self, i: usize) -> [redis::ScriptInvocation<'_>; 2] {
         let token = format!("{i:073}10");
@@ -85,6 +103,9 @@ async fn ours(a: &Atomic, limiter: &RateLimit, permit: &Lock, verb: &str, i: usi
             new.commit().await.unwrap();
         }
         "fenced_set" => a.fenced_set("f", b"value", i as u64 + 1, None).await.unwrap(),
+        "fenced_get" => drop(a.fenced_get("n", i as u64 + 1).await.unwrap().unwrap()),
+        "fenced_update" => drop(a.fenced_update(&["m"], i as u64 + 1, INCREMENT, &[]).await.unwrap()),
+        "eval" => drop(a.eval(&["m"], INCREMENT, &[]).await.unwrap()),
         "rate_limit" => assert!(limiter.take(1).await.unwrap().allowed),
         _ => assert!(permit.acquire().await.unwrap().release().await.unwrap()),
     }
@@ -114,6 +135,7 @@ async fn raw(c: &mut MultiplexedConnection, s: &Scripts, verb: &str, i: usize) {
             let _: i64 = fill.query_async(c).await.unwrap();
             let _: () = redis::cmd("RENAME").arg("h:new").arg("h").query_async(c).await.unwrap();
         }
+        "fenced_get" | "fenced_update" | "eval" => drop(s.counter(verb, i).invoke_async::<i64>(c).await.unwrap()),
         "fenced_set" => {
             let _: i64 = s.0[3].key("f").key("f:fence").arg("value").arg(i + 1).invoke_async(c).await.unwrap();
         }
@@ -151,6 +173,9 @@ fn blocking(a: &blocking::Atomic, limiter: &blocking::RateLimit, permit: &blocki
             new.commit().unwrap();
         }
         "fenced_set" => a.fenced_set("f", b"value", i as u64 + 1, None).unwrap(),
+        "fenced_get" => drop(a.fenced_get("n", i as u64 + 1).unwrap().unwrap()),
+        "fenced_update" => drop(a.fenced_update(&["m"], i as u64 + 1, INCREMENT, &[]).unwrap()),
+        "eval" => drop(a.eval(&["m"], INCREMENT, &[]).unwrap()),
         "rate_limit" => assert!(limiter.take(1).unwrap().allowed),
         _ => assert!(permit.acquire().unwrap().release().unwrap()),
     }
@@ -175,6 +200,7 @@ fn raw_blocking(c: &mut redis::Connection, s: &Scripts, verb: &str, i: usize) {
             redis::cmd("HSET").arg("h:new").arg(fields()).query::<i64>(c).unwrap();
             redis::cmd("RENAME").arg("h:new").arg("h").query::<()>(c).unwrap();
         }
+        "fenced_get" | "fenced_update" | "eval" => drop(s.counter(verb, i).invoke::<i64>(c).unwrap()),
         "fenced_set" => drop(s.0[3].key("f").key("f:fence").arg("value").arg(i + 1).invoke::<i64>(c).unwrap()),
         "rate_limit" => {
             let taken = s.0[4].key("rate").arg(1).arg(1).arg(1_000_000_000).invoke::<(i64, i64)>(c);
@@ -192,7 +218,9 @@ fn raw_blocking(c: &mut redis::Connection, s: &Scripts, verb: &str, i: usize) {
 pub fn run(rt: &tokio::runtime::Runtime, client: &Client, url: &str, n: usize) -> Value {
     let semaphore = [script("shared/acquire.lua"), script("shared/release.lua")];
     let [take, release] = &semaphore;
-    let scripts = Scripts([COMPARE, DECREMENT, TRANSFER, FENCED, TAKE, take, release].map(redis::Script::new));
+    let scripts = Scripts(
+        [COMPARE, DECREMENT, TRANSFER, FENCED, TAKE, take, release, FENCED_CALL, INCREMENT].map(redis::Script::new),
+    );
     let atomic = client.atomic();
     let blocking_client = blocking::Client::new(url).unwrap();
     let blocking_atomic = blocking_client.atomic();
