@@ -303,6 +303,31 @@ def configuration(language: str) -> None:
         assert fields == ["1000", "db-1000.example", "6000"], fields
 
 
+def coupon_claims(_: str) -> None:
+    """Workers in three languages get 2,000 claims, two from each customer, and give out exactly 100 coupons."""
+    claims = [f"customer-{number // 2}" for number in range(2000)]
+    with Bed() as bed, contextlib.ExitStack() as stack:
+        urls = bed.servers(1)
+        # Scripts wait until all workers have sent one, so that they compete.
+        bed.ask("cmd 0 CLIENT PAUSE 60000 WRITE")
+        workers: list[Process] = []
+        for index, language in enumerate(["python", "node", "c"]):
+            argv = [*program(language, "coupon_claims"), *claims[index::3]]
+            workers.append(stack.enter_context(Process(argv, urls)))
+        end = time.monotonic() + 30
+        while "blocked_clients:3" not in bed.ask("cmd 0 INFO clients"):
+            assert time.monotonic() < end, [worker.end() for worker in workers]
+            time.sleep(0.01)
+        bed.ask("cmd 0 CLIENT UNPAUSE")
+        ends = [worker.end() for worker in workers]
+        assert [code for code, _, _ in ends] == [0, 0, 0], ends
+        answers = [line.split(" ", 1) for _, output, _ in ends for line in output.splitlines()]
+        winners = sorted(json.loads(bed.ask("cmd 0 SMEMBERS coupon:winners")))
+        assert len(winners) == 100 and sorted(customer for customer, _ in answers) == sorted(claims)
+        for expected in ("granted", "already claimed"):
+            assert sorted(customer for customer, answer in answers if answer == expected) == winners
+
+
 def pipeline(language: str) -> None:
     """Python takes each lock, Node works under it, C finishes: one lease, one fence, and nothing is left."""
     stages = {"python": "pipeline_take", "node": "pipeline_work", "c": "pipeline_finish"}
@@ -421,10 +446,14 @@ def pool_cap(language: str) -> None:
         assert most == 3 and served >= 100, (most, served)
 
 
-def leader_standby(language: str) -> None:
+def leader_standby_on_a_quorum(language: str) -> None:
+    leader_standby(language, servers=3)
+
+
+def leader_standby(language: str, servers: int = 1) -> None:
     """The standby takes over when the leader is frozen, dies or resigns; what the leaders wrote is in order of their terms."""
     with Bed() as bed, contextlib.ExitStack() as stack:
-        urls = bed.servers(1)
+        urls = bed.servers(servers)
 
         def candidate(name: str, before: int) -> Process:
             process = stack.enter_context(Process([*program(language, "leader_standby"), name], urls))
@@ -636,12 +665,14 @@ def main(words: list[str]) -> int:
         stock_reservation: ["python"],
         upload_quota: ["node"],
         configuration: ["c"],
+        coupon_claims: [""],
         cache: ["c"],
         pipeline: ["python"],
         api_limiter: ["node"],
         scheduler_singleton: ["python"],
         pool_cap: ["python"],
         leader_standby: ["node"],
+        leader_standby_on_a_quorum: ["node"],
         fenced_service: ["python", "node"],
         fenced_object: ["python"],
         fenced_row: ["rust"],

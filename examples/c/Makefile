@@ -3,10 +3,10 @@ PACKAGES = quorlock sqlite3
 CFLAGS = -std=c11 -D_DEFAULT_SOURCE -O2 -Wall -Wextra -Wpedantic -Werror -pthread $(shell pkg-config --cflags $(PACKAGES))
 LDLIBS = $(shell pkg-config --libs $(PACKAGES))
 
-all: cache configuration fenced_write http_handler long_work pipeline_finish single_instance
+all: cache configuration coupon_claims fenced_write http_handler long_work pipeline_finish single_instance
 
 # It needs libuv (libuv1-dev) instead of SQLite.
 libuv_daemon: PACKAGES = quorlock libuv
 
 clean:
-	rm -f cache configuration fenced_write http_handler libuv_daemon long_work pipeline_finish single_instance
+	rm -f cache configuration coupon_claims fenced_write http_handler libuv_daemon long_work pipeline_finish single_instance

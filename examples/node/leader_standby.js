@@ -6,13 +6,16 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'quorlock'
 
 const name = process.argv[2] ?? `${process.pid}`
-const client = new Client((process.env.REDIS_URLS ?? 'redis://localhost').split(','))
+const urls = (process.env.REDIS_URLS ?? 'redis://localhost').split(',')
+const client = new Client(urls)
+// The servers of a quorum share no data, so the ticks need a client for one server.
+const data = new Client(urls[0])
 const stop = new AbortController()
 process.once('SIGTERM', () => stop.abort())
 
 async function tick(term) {
   try {
-    await client.atomic().fencedUpdate(['ticks'], term, "return redis.call('RPUSH', KEYS[1], ARGV[1])", [`${term} ${name}`])
+    await data.atomic().fencedUpdate(['ticks'], term, "return redis.call('RPUSH', KEYS[1], ARGV[1])", [`${term} ${name}`])
     console.log('tick')
   } catch (error) {
     // A short outage is no reason to resign.
@@ -38,4 +41,4 @@ try {
   if (!stop.signal.aborted) throw error
   console.log('stopped')
 }
-await client.close()
+await Promise.all([client.close(), data.close()])
