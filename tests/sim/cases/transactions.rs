@@ -3,6 +3,7 @@
 use quorlock::atomic::{Transaction, TransactionOptions};
 use quorlock::{ErrorKind, Result};
 use quorlock_sim::case::*;
+use tokio::time::timeout;
 
 /// An attempt that starts just before then takes another 100 ms.
 #[test]
@@ -69,4 +70,46 @@ fn an_error_after_several_reads_becomes_closed_if_the_client_closes() {
             assert_fails(kind, client.atomic().transaction(["a"], TransactionOptions::default(), body).await);
         });
     }
+}
+
+/// A transaction that has to wait for a stalled turn takes a second, and one that finds no free connection fails.
+async fn assert_key_is_free(atomic: &quorlock::Atomic) {
+    let next = atomic.transaction(["key"], TransactionOptions::default(), |tx| async move { tx.get("key").await });
+    takes(6..=16, next).await.unwrap();
+}
+
+#[test]
+fn a_transaction_dropped_at_any_moment_frees_its_turn_and_connection_although_its_handle_is_kept() {
+    case(Single, async || {
+        let (atomic, kept) = (client().await.atomic(), &std::cell::RefCell::new(Vec::new()));
+        let body = |tx: Transaction| async move {
+            kept.borrow_mut().push(tx.clone());
+            tx.get("key").await?;
+            // More calls are dropped here than a client has connections.
+            advance(ms(70)).await;
+            tx.queue(&[b"INCR", b"key"])
+        };
+        for dropped_after in 0..90 {
+            drop(timeout(ms(dropped_after), atomic.transaction(["key"], TransactionOptions::default(), body)).await);
+            assert_key_is_free(&atomic).await;
+        }
+        for tx in kept.take() {
+            assert_fails(ErrorKind::Invalid, tx.queue(&[b"INCR", b"key"]));
+        }
+    });
+}
+
+#[test]
+fn a_manual_loop_frees_its_turn_when_a_step_is_dropped_and_can_continue() {
+    case(Single, async || {
+        let atomic = client().await.atomic();
+        let tx = atomic.begin(["key"], TransactionOptions::default()).unwrap();
+        assert!(timeout(ms(1), tx.attempt()).await.is_err());
+        assert_key_is_free(&atomic).await;
+        tx.attempt().await.unwrap();
+        assert!(timeout(ms(1), tx.commit()).await.is_err());
+        assert_key_is_free(&atomic).await;
+        tx.attempt().await.unwrap();
+        assert!(tx.commit().await.unwrap());
+    });
 }

@@ -53,7 +53,7 @@ fn a_fenced_write_rejects_a_smaller_token() {
                 Some(Outcome::Unknown)
             );
         }
-        assert!(server.get("n").unwrap().parse::<u32>().unwrap() <= 3, "{:?}", server.get("n"));
+        assert_eq!(server.get("n").as_deref(), Some("2"));
         for (script, text, outcome) in [
             ("return redis.error_reply('MINE no')", "MINE no", Outcome::Unknown),
             ("error('dear me')", "dear me", Outcome::Unknown),

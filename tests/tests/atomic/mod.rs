@@ -1,10 +1,12 @@
 //! Atomic updates and fenced writes.
 
+mod attempts;
 mod chaos;
 mod faults;
 mod fenced_writes;
 mod operations;
 mod replace;
+mod scripts;
 mod server_errors;
 mod support;
 mod transactions;

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.InterruptedIOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -47,9 +48,69 @@ class AtomicTest extends ServerTest {
         });
         Transaction.Attempt attempt = started.join();
         result.cancel(false);
+        assertThrows(InvalidArgumentException.class, () -> attempt.queue("SET", "k", "later"));
         work.complete("done");
         assertEquals(Optional.empty(), transaction.call(tx -> tx.get("k")));
-        assertThrows(InvalidArgumentException.class, () -> attempt.queue("SET", "k", "later"));
+    }
+
+    @Test
+    void cancelledTransactionsFreeTheirConnectionsWhileTheirBodiesHang() {
+        List<CompletableFuture<String>> bodies = new ArrayList<>();
+        // A client has 64 connections for transactions.
+        for (int i = 0; i < 70; i++) {
+            CompletableFuture<String> work = new CompletableFuture<>();
+            CompletableFuture<Integer> started = new CompletableFuture<>();
+            bodies.add(work);
+            CompletableFuture<String> result = client.atomic().transaction(List.of("k" + i)).callAsync(tx -> {
+                started.complete(tx.attempt());
+                return work;
+            });
+            assertEquals(1, CompletableFuture.anyOf(started, result).join());
+            assertTrue(result.cancel(false));
+        }
+        assertTrue(bodies.stream().noneMatch(CompletableFuture::isDone));
+    }
+
+    @Test
+    void anEarlierAttemptCannotTouchTheRetry() {
+        List<Transaction.Attempt> kept = new ArrayList<>();
+        client.atomic().transaction(List.of("k")).run(tx -> {
+            for (Transaction.Attempt earlier : kept) {
+                assertThrows(InvalidArgumentException.class, () -> earlier.queue("INCR", "n"));
+                assertThrows(InvalidArgumentException.class, () -> earlier.get("k"));
+                assertTrue(earlier.readAsync("GET", "k").handle((value, error) -> error).join() instanceof InvalidArgumentException);
+            }
+            kept.add(tx);
+            other.atomic().compareAndSet("k", null, "changed");
+            tx.queue("INCR", "n");
+        });
+        assertEquals(List.of(1, 2), kept.stream().map(Transaction.Attempt::attempt).toList());
+        assertTrue(client.atomic().compareAndSet("n", "1", null));
+    }
+
+    @Test
+    void aBodyDoesNotRunAgainAfterAnInterrupt() {
+        for (Exception interrupt :
+                List.of(new InterruptedException(), new IllegalStateException(new InterruptedException()), new InterruptedIOException())) {
+            assertEquals(interrupt, assertThrows(Exception.class, () -> client.atomic().transaction(List.of("k")).run(tx -> {
+                assertEquals(1, tx.attempt());
+                tx.get("k");
+                tx.get("n");
+                other.atomic().incrementIfAtMost("k", 1, 100, 0, null);
+                throw interrupt;
+            })));
+        }
+    }
+
+    @Test
+    void theSourceOfAReplacementMayReuseItsArray() {
+        byte[] chunk = new byte[1];
+        Iterable<byte[]> chunks = () -> "ab".chars().mapToObj(letter -> {
+            chunk[0] = (byte) letter;
+            return chunk;
+        }).iterator();
+        client.atomic().replace("k", Replacement.Kind.STRING).with(chunks);
+        assertEquals(Optional.of("ab"), client.atomic().fencedGet("k", 1).map(Reply::text));
     }
 
     @Test
