@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.1.0</version>
+    <version>0.1.1</version>
   </parent>
   <artifactId>spring-boot-tests</artifactId>
   <description>Tests the Lock, LockRegistry and LockProvider adapters, alone and in Spring Boot applications</description>
