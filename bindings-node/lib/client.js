@@ -11,7 +11,7 @@ const { fromRedis } = require('./from_redis.js')
 const { lockOf, statusOf } = require('./holder.js')
 const { Lease } = require('./lease.js')
 const { Lock, Semaphore } = require('./lock.js')
-const { check, checkClientOptions, checkOptions, checkStrings, is, types } = require('./options.js')
+const { check, checkClientOptions, checkOptions, checkReadable, checkStrings, is, types } = require('./options.js')
 const { RateLimit } = require('./rate_limit.js')
 const { RunOnce } = require('./run_once.js')
 const { ScheduledJob, checkJobOptions, recordOf } = require('./scheduled.js')
@@ -185,7 +185,7 @@ class Client {
 
   prometheus(labels = {}) {
     check('labels', labels, (value) => (typeof value === 'object' && value !== null) || 'must be an object')
-    return orThrow(this.#native.prometheus(Object.entries(labels).map(([name, value]) => [name, String(value)])))
+    return orThrow(this.#native.prometheus(Object.entries(checkReadable('labels', labels)).map(([name, value]) => [name, String(value)])))
   }
 
   async close(options) {

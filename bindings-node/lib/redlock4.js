@@ -1,6 +1,7 @@
 // @ts-check
 'use strict'
 // The calls of redlock 4, on top of the drop-in for redlock 5. Documented in ../redlock.d.ts.
+const { checkReadable } = require('./options.js')
 
 /** @typedef {(error: Error | null, value?: any) => void} Callback */
 /** @typedef {{ retryCount?: number, retryDelay?: number }} Options */
@@ -38,6 +39,7 @@ const failWith = (message) => (error) => {
 
 /** @param {Core} core @param {unknown} resource @param {number} ttl @param {Options | undefined} options */
 async function acquire({ redlock, call }, resource, ttl, options) {
+  checkReadable('options', options)
   const resources = [resource].flat()
   // As in redlock 4, an option of 0 means the constructor's setting.
   const retryCount = options?.retryCount || redlock.settings.retryCount

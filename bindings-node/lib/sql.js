@@ -72,6 +72,8 @@ function checkUpdate(update) {
     for (const [name, value] of Object.entries(given[row])) {
       check(row, name, types.column)
       if (value === undefined) throw invalid(`${row}.${name}`, value, 'must be a value, or null')
+      // A driver would write it as {}.
+      if (typeof value?.then === 'function') throw invalid(`${row}.${name}`, value, 'must not be a promise; await it first')
     }
   }
   // Not by `in`: databases differ in whether case matters.
