@@ -806,6 +806,7 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
    * Without {@link JsonRunOnceOptions.codec}, strings and bytes are cached as bytes, and other values as JSON. A result that is not
    * JSON-serializable (a bigint, function or cycle) or exceeds 64 KiB is then not cached, and causes a warning. Only the caller that
    * ran the job receives it, and the others get null.
+   * A Map, a Set or a nested promise is cached as `{}`, and causes a warning too.
    * @returns The job's result, whether it ran now or earlier. Null if it had none or was skipped.
    * @throws {QuorlockError} QUORLOCK_BUSY if, when `wait` expires, the job is running elsewhere or waiting for `retryAfter`.
    * @throws {QuorlockError} QUORLOCK_LOST if the lease ended before completion was recorded. The job may run again.

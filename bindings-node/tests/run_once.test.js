@@ -67,6 +67,33 @@ test('a result that cannot be stored is returned to the caller that ran the job,
   assert.equal(`${await b.runOnce('fits', { keep }, () => assert.fail())}`, fits)
 })
 
+test('a result that JSON empties is stored as before, with one warning', async (t) => {
+  const [a, b] = await workers(t)
+  const warned = warnings(t)
+  const emptied = {
+    Map: new Map([['secret', 1]]),
+    Set: new Set([1]),
+    Promise: Promise.resolve(1),
+    ArrayBuffer: new ArrayBuffer(1),
+    Error: new Error('secret'),
+    Generator: (function* () { yield 1 })(),
+    Headers: new Headers({ a: 'b' }),
+  }
+  for (const [type, value] of Object.entries(emptied)) {
+    for (const client of [a, b]) assert.deepEqual(await client.runOnce(type, { keep }, () => ({ rows: [value, value] })), { rows: [{}, {}] })
+    assert.deepEqual(warned(type).map((event) => event.type), [type])
+    assert.doesNotMatch(JSON.stringify(warned(type)), /secret/)
+  }
+  assert.deepEqual(await a.runOnce('whole', { keep }, () => emptied.Map), {})
+  assert.deepEqual(await a.runOnce('codec', { keep, codec: 'json' }, () => [emptied.Error]), [{}])
+  assert.deepEqual([warned('whole').length, warned('codec').length], [1, 1])
+
+  const converted = Object.assign(new Map([['a', 1]]), { toJSON: () => ({ a: 1 }) })
+  const intact = [{}, [], Object.create(null), new Map(), new Set(), new (class Empty { a })(), new Date(0), Buffer.from('a'), Object(1), converted]
+  assert.deepEqual(await a.runOnce('intact', { keep }, () => intact), JSON.parse(JSON.stringify(intact)))
+  assert.deepEqual(warned('intact'), [])
+})
+
 test('attempt reports whether the job ran, was stored or was skipped', async (t) => {
   const [a, b] = await workers(t)
   const [first, second] = [a, b].map((client) => client.runOnce('report', { keep, wait: 0, busy: 'skip' }))
