@@ -597,7 +597,14 @@ export class Lease implements AsyncDisposable {
    */
   downgrade(): Promise<Lease>
 
-  /** Releases the lease at the end of an `await using` scope. It never rejects. */
+  /** Returns the lease's name, fencing token and state, for `JSON.stringify` and loggers. It never includes the owner token. */
+  toJSON(): Pick<Lease, 'name' | 'fence' | 'held' | 'remaining' | 'lostReason'>
+
+  /**
+   * Releases the lease at the end of an `await using` scope. It never rejects.
+   *
+   * A scope that begins with a released or exported lease does not hold the lock, and causes a warning.
+   */
   [Symbol.asyncDispose](): Promise<void>
 }
 

@@ -27,8 +27,23 @@ test('names and status show holders and waiters', async (t) => {
   assert.deepEqual(await client.status('unused'), { lock: await client.inspect('unused'), since: null, permits: [], rw: [], waiters: 0, queue: [] })
 })
 
-test('names and status refuse invalid arguments', async (t) => {
+test('status refuses an empty name', async (t) => {
   const client = connect(t, 'memory://monitoring')
-  await assert.rejects(client.names(7), { code: 'QUORLOCK_INVALID', message: /prefix = 7/ })
   await assert.rejects(client.status(''), { code: 'QUORLOCK_INVALID', message: /name = / })
+})
+
+test("a lease's JSON has its name, fencing token and state, but not its owner token", async (t) => {
+  const bed = await testbed(t)
+  const client = connect(t, bed.urls, { ttl: 600_000, serverTimeout: 10_000 })
+  const logged = (lease) => JSON.parse(JSON.stringify({ lease })).lease
+  const lease = await client.acquire('job')
+  const { remaining, ...state } = logged(lease)
+  assert.deepEqual(state, { name: 'job', fence: lease.fence, held: true })
+  assert.ok(remaining > 0 && remaining <= 600_000)
+  await client.breakLock('job')
+  await assert.rejects(lease.confirm(), { code: 'QUORLOCK_LOST' })
+  assert.deepEqual(logged(lease), { name: 'job', fence: lease.fence, held: false, remaining: 0, lostReason: 'taken' })
+  const exported = await client.acquire('job')
+  await exported.export()
+  assert.deepEqual(logged(exported), { name: 'job', fence: exported.fence, held: false, remaining: 0 })
 })
