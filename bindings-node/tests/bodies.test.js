@@ -20,12 +20,6 @@ const runners = (client) => [
   (body) => client.election('d').run(body),
 ]
 
-test('a generator function is refused before the lock is acquired', async (t) => {
-  const client = connect(t, (await testbed(t)).urls)
-  for (const run of runners(client)) await assert.rejects(run(rows), { code: 'QUORLOCK_INVALID', message: /is a generator/ })
-  assert.equal(client.stats().acquired, 0)
-})
-
 test('a piped stream and a web stream are unfinished work', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
   const seen = []

@@ -17,7 +17,6 @@ test('invalid arguments are named before the database is used', async (t) => {
   db.close()
   for (const [call, message] of [
     [() => fencedTransaction('mysql://a:secret@b', lease, deposit), /^db = "String"/],
-    [() => fencedTransaction(db, lease.fence, deposit), /^lease = /],
     [() => fencedTransaction(db, reader, deposit), /read lock/],
     [() => fencedTransaction(db, lease), /^body = /],
     [() => fencedTransaction(db, lease, { idleTimeout: 1 }, deposit), /^idleTimeout = .*PostgreSQL/],

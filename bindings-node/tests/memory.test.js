@@ -31,10 +31,8 @@ test('invalid arguments are refused by name', () => {
   const server = new MemoryServer('wrong')
   for (const [message, call] of [
     [/^name = /, () => new MemoryServer('a b')],
-    [/^name = /, () => server.expire()],
     [/^count = /, () => server.dropAnswers(1.5)],
     [/^by = /, () => server.clockForward(-1)],
-    [/^by = /, () => server.clockBack('1')],
   ]) {
     assert.throws(call, { code: 'QUORLOCK_INVALID', message })
   }

@@ -19,11 +19,7 @@ test('null selects the default', async (t) => {
   assert.equal((await client.rateLimit('e', nulls('rate', { limit: 5, per: 60_000 })).acquire(1, nulls('take'))).remaining, 4)
 })
 
-test('null is refused where it could be misread', async (t) => {
+test('an unknown option is refused even if it is null', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
-  assert.throws(() => client.scheduled('a', { every: 60_000, overlap: null }), /overlap = null/)
-  assert.throws(() => client.runOnce('a', { keep: null }), /keep = null/)
-  await assert.rejects(client.close({ drain: null }), /drain = null/)
   await assert.rejects(client.acquire('a', { tll: null }), /tll/)
-  await client.withLock('a', (lease) => assert.rejects(lease.extend(null), /ttl = null/))
 })

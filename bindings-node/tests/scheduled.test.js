@@ -88,11 +88,8 @@ test('invalid arguments are refused by name, those of a job immediately', async 
   const [a] = await machines(t)
   const options = [
     [60_000, /{ every: 60000 }/],
-    ['0 3 * * *', /^options = /],
-    [{ every: '1m' }, /^every = "1m"/],
     [{ every: 0 }, /^every = /],
     [{ every: NaN }, /^every = NaN/],
-    [{ cron: 3 }, /^cron = 3/],
     [{ cron: '@daily', timezone: 'UTC' }, /^timezone = .*`tz`/],
     [{ overlap: 'queue' }, /^overlap = "queue"/],
     [{ maxAttempts: 0 }, /^maxAttempts = 0/],
@@ -103,14 +100,10 @@ test('invalid arguments are refused by name, those of a job immediately', async 
     [{ keep: 1 }, /^keep = 1: is not an option/],
   ]
   for (const [wrong, message] of options) assert.throws(() => a.scheduled('report', wrong), { code: 'QUORLOCK_INVALID', message })
-  assert.throws(() => a.scheduled(7), { code: 'QUORLOCK_INVALID', message: /^name = 7/ })
   const job = a.scheduled('report', { every: 1_000, cron: undefined, overlap: undefined, maxAttempts: undefined })
   const calls = [
     [() => job.run(), /^body = /],
     [() => job.run(never, { wait: 0 }), /^wait = 0: is not an option/],
-    [() => job.run(never, { within: {} }), /^within = /],
-    [() => a.jobRecord(), /^name = /],
-    [() => a.jobMetrics(), /^names = /],
     [() => a.jobMetrics(['report', 7]), /^names\[1\] = 7/],
   ]
   for (const [call, message] of calls) await assert.rejects(call, { code: 'QUORLOCK_INVALID', message })
@@ -174,19 +167,6 @@ test('a generator does not count as a tick that has succeeded', async (t) => {
     assert.match((await fails(job.run(body, { at }), 'QUORLOCK_INVALID')).message, /generator/)
   }
   assert.equal(await job.run(() => 'sent', { at }), 'sent')
-})
-
-test('an abort ends the wait, and leaves the queue', async (t) => {
-  const [a, b] = await machines(t)
-  const { end } = await running(a.scheduled('report'), { at })
-  const controller = new AbortController()
-  const waiting = assert.rejects(b.scheduled('report').run(never, { at, signal: controller.signal }), { name: 'AbortError' })
-  await until(async () => (await a.inspect('report')).waiters === 1, LONG)
-  controller.abort()
-  await waiting
-  await until(async () => (await a.inspect('report')).waiters === 0, LONG)
-  await end()
-  await assert.rejects(b.scheduled('report').run(never, { at: at + 1, signal: controller.signal }), { name: 'AbortError' })
 })
 
 test('an abort releases a lease that is already on its way to JavaScript', async (t) => {

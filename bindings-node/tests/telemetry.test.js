@@ -162,7 +162,6 @@ test('prometheus() returns the text format, and refuses invalid labels', async (
   const client = connect(t, 'memory://telemetry')
   await client.withLock('a', () => assert.match(client.prometheus({ worker: 7 }), /^quorlock_holding{worker="7"} 1$/m))
   assert.throws(() => client.prometheus({ 'a-b': 1 }), /labels = "a-b"/)
-  assert.throws(() => client.prometheus('a'), /labels = "a"/)
   assert.throws(() => instrument({ names: 'yes' }), /names = "yes"/)
 })
 

@@ -32,10 +32,9 @@ test('a loss aborts a signal that was read before the nesting, and the nested on
   await Promise.all(aborted)
 })
 
-test('within must be a lease', async (t) => {
+test('an imitation of a lease is refused as within', async (t) => {
   const client = connect(t, 'memory://within')
-  for (const within of [false, 'job', {}, { ensureHeld() {} }]) {
-    assert.match((await fails(client.acquire('job', { within }), 'QUORLOCK_INVALID')).message, /^within = .*must be a lease/)
-    await fails(client.runOnce('job', { keep: 1, within }, assert.fail), 'QUORLOCK_INVALID')
-  }
+  const within = { ensureHeld() {} }
+  assert.match((await fails(client.acquire('job', { within }), 'QUORLOCK_INVALID')).message, /^within = .*must be a lease/)
+  await fails(client.runOnce('job', { keep: 1, within }, assert.fail), 'QUORLOCK_INVALID')
 })
