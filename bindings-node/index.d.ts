@@ -52,7 +52,8 @@ export interface ClientOptions {
   clientKey?: string | Uint8Array | null | undefined
   /**
    * Whether to verify the server's TLS certificate. False lets anybody on the network path impersonate the server, and logs a
-   * warning. Default: true, unless the URL has `ssl_cert_reqs=none`.
+   * warning. By default, certificates are verified, except on PostgreSQL and MySQL. There, set this to true or use
+   * `sslmode=require`. A URL with `ssl_cert_reqs=none` also turns the default off.
    */
   tlsVerify?: boolean | null | undefined
   /** The user to log in as. It needs no escaping, and overrides the URL's. */

@@ -667,7 +667,8 @@ typedef struct quorlock_client_options {
     quorlock_credentials_free_fn credentials_free;
     /**
      * 1 turns off verification of the server's TLS certificate, which lets anybody on the network path impersonate the server,
-     * and logs a warning. Default: 0. This is the other languages' tls_verify, inverted so that a zeroed field is safe.
+     * and logs a warning. Default: 0. This is the other languages' tls_verify, inverted. With 0, certificates are
+     * verified, except on PostgreSQL and MySQL. There, add `sslmode=require` to the URL.
      */
     uint32_t tls_skip_verify;
     /**

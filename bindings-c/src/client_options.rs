@@ -61,7 +61,8 @@ pub struct quorlock_client_options {
     /// Frees credentials_user, or NULL if that stays valid until the process exits.
     pub credentials_free: quorlock_credentials_free_fn,
     /// 1 turns off verification of the server's TLS certificate, which lets anybody on the network path impersonate the server,
-    /// and logs a warning. Default: 0. This is the other languages' tls_verify, inverted so that a zeroed field is safe.
+    /// and logs a warning. Default: 0. This is the other languages' tls_verify, inverted. With 0, certificates are
+    /// verified, except on PostgreSQL and MySQL. There, add `sslmode=require` to the URL.
     pub tls_skip_verify: u32,
     /// The language that others see for this client's locks, such as "go": up to 32 ASCII letters, digits or characters of
     /// "+#._-". NULL selects "c".

@@ -117,8 +117,9 @@ class BaseClient(ProcessBound):
         ca_file: The certificates to trust for TLS instead of the system's, as a path or PEM content.
         client_cert: The client certificate, as a path or PEM content. It may include the key.
         client_key: The client certificate's private key, as a path or PEM content.
-        tls_verify: Whether to verify the server's TLS certificate. Defaults to True, unless the URL has
-            `ssl_cert_reqs=none`. False lets anybody on the network path impersonate the server, and logs a warning.
+        tls_verify: Whether to verify the server's TLS certificate. By default, certificates are verified, except on
+            PostgreSQL and MySQL. There, set this to True or use `sslmode=require`. A URL with `ssl_cert_reqs=none` also
+            turns the default off. False lets anybody on the network path impersonate the server, and logs a warning.
         username: The user to log in as. It needs no escaping, and overrides the URL's.
         password: The password. It needs no escaping, and overrides the URL's.
         password_file: A file that contains the password, such as a mounted secret. It is read again for new

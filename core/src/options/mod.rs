@@ -83,7 +83,8 @@ pub struct ClientOptions {
     pub client_cert: Option<String>,
     /// The client certificate's private key, as a path or PEM content. Optional if `client_cert` is PEM content that includes it.
     pub client_key: Option<String>,
-    /// Whether to verify the server's TLS certificate. Defaults to true, unless the URL has `ssl_cert_reqs=none`. With false, anybody
+    /// Whether to verify the server's TLS certificate. By default, certificates are verified, except on PostgreSQL and MySQL. There,
+    /// set this to true or use `sslmode=require`. A URL with `ssl_cert_reqs=none` also turns the default off. With false, anybody
     /// on the network path can impersonate the server, and the client logs a warning.
     pub tls_verify: Option<bool>,
     /// The user to log in as. It needs no escaping, and overrides the URL's.
