@@ -75,8 +75,8 @@ export type Credentials = string | { username?: string | undefined; password: st
 /** Options of a non-blocking acquire. All durations are milliseconds. */
 export interface TryLockOptions {
   /**
-   * How long the backend keeps the lock if it is not renewed. At least twice `serverTimeout`, and rounded down to whole
-   * milliseconds. Default: the client's setting, else 30000.
+   * How long the backend keeps the lock if it is not renewed. At least 100 ms, or twice `serverTimeout` if you set it.
+   * It is rounded down to whole milliseconds. Default: the client's setting, else 30000.
    */
   ttl?: number | null | undefined
   /** Whether to renew the lease on a background thread, every third of its TTL. Default: true. */
@@ -304,7 +304,7 @@ export class Client implements AsyncDisposable {
   jobMetrics(names: string | readonly string[]): Promise<string>
 
   /**
-   * Checks every server, for example in a readiness probe.
+   * Checks every server.
    * @param timeout How long to wait for replies, in milliseconds. Default: 1000.
    * @returns One state per server. An unreachable server is reported in its state and causes no error.
    * @throws {QuorlockError} QUORLOCK_CLOSED if the client is closed.
@@ -401,7 +401,7 @@ export interface Holder {
   host?: string
   /** Its process ID. */
   pid?: number
-  /** `rust`, `python`, `node` or `c`. */
+  /** `rust`, `python`, `node`, `java` or `c`. */
   language?: string
   /** The version of quorlock that it uses. */
   version?: string
@@ -531,7 +531,10 @@ export class Lease implements AsyncDisposable {
   /** The names of all the lease's locks, in the order that you passed them. */
   readonly names: string[]
 
-  /** The fencing token, which is larger than that of every earlier lease of this lock. Reject writes that carry a smaller one. */
+  /**
+   * The fencing token, which is larger than that of every earlier lease of this lock. Reject writes that carry a smaller one.
+   * A reader gets the last writer's token.
+   */
   readonly fence: number
 
   /** Whether the lease is still held. This uses the local clock and makes no network call. */
@@ -1348,7 +1351,7 @@ export type QuorlockErrorCode =
   | 'QUORLOCK_UNAVAILABLE'
   /** The protected resource has seen a larger fencing token. Stop, because a newer holder exists. */
   | 'QUORLOCK_STALE'
-  /** A transaction ran out of retries because its keys kept changing. */
+  /** A transaction ran out of retries because its keys kept changing, or a fenced SQL transaction has an outdated snapshot. */
   | 'QUORLOCK_CONFLICT'
   /** The server rejected the request permanently. Fix its configuration or the key. */
   | 'QUORLOCK_REFUSED'

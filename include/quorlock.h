@@ -170,7 +170,7 @@ enum quorlock_status
      */
     QUORLOCK_STALE = 4,
     /**
-     * A transaction ran out of retries because its keys kept changing.
+     * A transaction ran out of retries because its keys kept changing, or a fenced SQL transaction has an outdated snapshot.
      */
     QUORLOCK_CONFLICT = 5,
     /**
@@ -530,8 +530,8 @@ typedef struct quorlock_lock_options {
      */
     size_t size;
     /**
-     * How long the backend keeps the lock if it is not renewed. At least twice server_timeout_ms. Default: the client's
-     * setting.
+     * How long the backend keeps the lock if it is not renewed. At least 100 ms, or twice server_timeout_ms if you set it.
+     * Default: the client's setting.
      */
     uint32_t ttl_ms;
     /**
@@ -793,7 +793,7 @@ typedef struct quorlock_lock_info {
      */
     const char *holder_host;
     /**
-     * "rust", "python", "node", "c", or the `language` in its client's options.
+     * "rust", "python", "node", "java", "c", or the `language` in its client's options.
      */
     const char *holder_language;
     /**
@@ -820,7 +820,7 @@ typedef struct quorlock_holder {
      */
     const char *host;
     /**
-     * "rust", "python", "node", "c", or the `language` in its client's options.
+     * "rust", "python", "node", "java", "c", or the `language` in its client's options.
      */
     const char *language;
     /**
@@ -1392,7 +1392,7 @@ quorlock_status quorlock_client_close(const struct quorlock_client *client,
 void quorlock_client_interrupt(const struct quorlock_client *client);
 
 /**
- * Checks every server in parallel for up to `timeout_ms`, for example in a readiness probe. It then calls `each` for every
+ * Checks every server in parallel for up to `timeout_ms`. It then calls `each` for every
  * server, on this thread, in the order of the URLs. QUORLOCK_DEFAULT selects 1 s. Returns QUORLOCK_OK even if no server replied.
  */
 quorlock_status quorlock_client_ping(const struct quorlock_client *client,
@@ -1446,6 +1446,7 @@ void quorlock_lease_abandon(struct quorlock_lease *lease);
 /**
  * Returns the fencing token, or 0 for NULL. It is below 2^53, and larger than that of every earlier lease of the lock. Send it
  * with each write, and have the protected resource reject a token smaller than one that it has seen.
+ * A reader gets the last writer's token.
  */
 uint64_t quorlock_lease_fence(const struct quorlock_lease *lease);
 

@@ -24,7 +24,7 @@ pub enum quorlock_status {
     QUORLOCK_UNAVAILABLE = 3,
     /// The protected resource has seen a larger fencing token. Stop, because a newer holder exists.
     QUORLOCK_STALE = 4,
-    /// A transaction ran out of retries because its keys kept changing.
+    /// A transaction ran out of retries because its keys kept changing, or a fenced SQL transaction has an outdated snapshot.
     QUORLOCK_CONFLICT = 5,
     /// The server rejected the permissions, password or key type. Fix its configuration or the key.
     QUORLOCK_REFUSED = 6,

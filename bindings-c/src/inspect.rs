@@ -26,7 +26,7 @@ pub struct quorlock_lock_info {
     pub holder_since_ms: u64,
     /// The host name of the holder's machine or container.
     pub holder_host: *const c_char,
-    /// "rust", "python", "node", "c", or the `language` in its client's options.
+    /// "rust", "python", "node", "java", "c", or the `language` in its client's options.
     pub holder_language: *const c_char,
     /// The version of quorlock that the holder uses.
     pub holder_version: *const c_char,

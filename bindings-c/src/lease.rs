@@ -81,6 +81,7 @@ pub extern "C" fn quorlock_lease_abandon(lease: Option<Box<quorlock_lease>>) {
 
 /// Returns the fencing token, or 0 for NULL. It is below 2^53, and larger than that of every earlier lease of the lock. Send it
 /// with each write, and have the protected resource reject a token smaller than one that it has seen.
+/// A reader gets the last writer's token.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_lease_fence(lease: Option<&quorlock_lease>) -> u64 {
     boundary(lease, || Ok(required("lease", lease)?.0.fence()))

@@ -20,8 +20,8 @@ pub const QUORLOCK_DEFAULT: u32 = 0xFFFF_FFFE;
 pub struct quorlock_lock_options {
     /// sizeof(quorlock_lock_options), so that the library knows which fields your program has.
     pub size: usize,
-    /// How long the backend keeps the lock if it is not renewed. At least twice server_timeout_ms. Default: the client's
-    /// setting.
+    /// How long the backend keeps the lock if it is not renewed. At least 100 ms, or twice server_timeout_ms if you set it.
+    /// Default: the client's setting.
     pub ttl_ms: u32,
     /// Timeout for the whole acquire. 0 makes one attempt, and QUORLOCK_FOREVER waits indefinitely. Default: the client's
     /// setting.

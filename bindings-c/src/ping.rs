@@ -13,7 +13,7 @@ use std::time::Duration;
 pub type quorlock_ping_fn =
     Option<unsafe extern "C" fn(user: *mut c_void, address: *const c_char, round_trip_us: u64, cause: *const c_char)>;
 
-/// Checks every server in parallel for up to `timeout_ms`, for example in a readiness probe. It then calls `each` for every
+/// Checks every server in parallel for up to `timeout_ms`. It then calls `each` for every
 /// server, on this thread, in the order of the URLs. QUORLOCK_DEFAULT selects 1 s. Returns QUORLOCK_OK even if no server replied.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_ping(

@@ -13,7 +13,7 @@ use std::ffi::{CString, c_char, c_void};
 pub struct quorlock_holder {
     /// The host name of its machine or container.
     pub host: *const c_char,
-    /// "rust", "python", "node", "c", or the `language` in its client's options.
+    /// "rust", "python", "node", "java", "c", or the `language` in its client's options.
     pub language: *const c_char,
     /// The version of quorlock that it uses.
     pub version: *const c_char,

@@ -342,7 +342,10 @@ class BaseLease(ProcessBound):
 
     @property
     def fence(self) -> int:
-        """The fencing token, which is below 2**53 and larger than that of every earlier lease of this lock."""
+        """The fencing token, which is below 2**53 and larger than that of every earlier lease of this lock.
+
+        A reader gets the last writer's token.
+        """
         return self._native.fence
 
     @property

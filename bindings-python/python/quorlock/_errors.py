@@ -86,7 +86,7 @@ class StaleFenceError(QuorlockError):
 
 
 class ConflictError(QuorlockError):
-    """A transaction ran out of retries because its keys kept changing."""
+    """A transaction ran out of retries because its keys kept changing, or a fenced SQL transaction has an outdated snapshot."""
 
     kind = "conflict"
 

@@ -59,7 +59,7 @@ class Holder(NamedTuple):
     pid: int | None
     """Its process ID."""
     language: str | None
-    """`rust`, `python`, `node` or `c`."""
+    """`rust`, `python`, `node`, `java` or `c`."""
     version: str | None
     """The version of quorlock that it uses."""
     since: datetime | None

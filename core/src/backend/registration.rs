@@ -33,7 +33,7 @@ pub struct Holder {
     pub host: Option<String>,
     /// Its process ID.
     pub pid: Option<u32>,
-    /// `rust`, `python`, `node` or `c`, or the name that a program has passed to the C library, such as `go`.
+    /// `rust`, `python`, `node`, `java` or `c`, or the name that a program has passed to the C library, such as `go`.
     pub language: Option<String>,
     /// Its quorlock version.
     pub version: Option<String>,

@@ -32,7 +32,8 @@ impl Lease {
         self.0.names()
     }
 
-    /// Returns the fencing token, which is larger than that of every earlier lease of this lock. See [`crate::Lease::fence`].
+    /// Returns the fencing token, which is larger than that of every earlier lease of this lock.
+    /// A reader gets the last writer's token. See [`crate::Lease::fence`].
     pub fn fence(&self) -> u64 {
         self.0.fence()
     }

@@ -28,7 +28,8 @@ pub enum ErrorKind {
     Unavailable = 3,
     /// The protected resource has seen a larger fencing token. Stop: a newer holder exists.
     Stale = 4,
-    /// A transaction ran out of retries because its keys kept changing. Read again and decide whether to retry.
+    /// A transaction ran out of retries because its keys kept changing, or a fenced SQL transaction has an outdated snapshot.
+    /// Read again and decide whether to retry.
     Conflict = 5,
     /// The server rejected the request permanently: permissions, password, key type or exhausted fencing tokens. Fix
     /// the server or the key.

@@ -134,7 +134,8 @@ fn pem(option: &Option<String>) -> Option<Pem> {
 /// Options of one lock. `None` selects the client's setting, or else the default.
 #[derive(Debug, Clone, Default)]
 pub struct LockOptions {
-    /// How long the backend keeps the lock if it is not renewed. At least twice `server_timeout`. Defaults to 30 s.
+    /// How long the backend keeps the lock if it is not renewed. At least 100 ms, or twice `server_timeout` if you set it.
+    /// Defaults to 30 s.
     pub ttl: Option<Duration>,
     /// The timeout for acquiring. Defaults to no timeout.
     pub wait: Option<Wait>,
