@@ -126,7 +126,7 @@
 #define QUORLOCK_LABEL_SIZE 257
 
 /**
- * While another tick is running, a call skips its own.
+ * Skip this call if another tick is running.
  */
 #define QUORLOCK_OVERLAP_SKIP 0
 
@@ -920,7 +920,7 @@ typedef struct quorlock_schedule_options {
      */
     uint32_t overlap;
     /**
-     * How often one tick may start, on all machines together. Default: no limit.
+     * How many times one tick may start, on all machines together. Default: no limit.
      */
     uint32_t max_attempts;
     /**
@@ -1918,7 +1918,7 @@ uint64_t quorlock_job_run_tick_ms(const struct quorlock_job_run *run);
 uint64_t quorlock_job_run_last_tick_ms(const struct quorlock_job_run *run);
 
 /**
- * Returns which attempt at its tick the run is, from 1, or 0 for NULL.
+ * Returns the run's attempt number, from 1, or 0 for NULL.
  */
 uint32_t quorlock_job_run_attempt(const struct quorlock_job_run *run);
 

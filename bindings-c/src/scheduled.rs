@@ -18,7 +18,7 @@ pub struct quorlock_scheduled_job(pub(crate) ScheduledJob, pub(crate) Request);
 /// A run of a scheduled job that has started.
 pub struct quorlock_job_run(pub(crate) JobRun, pub(crate) Request);
 
-/// While another tick is running, a call skips its own.
+/// Skip this call if another tick is running.
 pub const QUORLOCK_OVERLAP_SKIP: u32 = 0;
 
 /// While another tick is running, a call waits for it, up to the job's wait_ms.
@@ -40,7 +40,7 @@ pub struct quorlock_schedule_options {
     pub every_ms: u32,
     /// QUORLOCK_OVERLAP_SKIP or QUORLOCK_OVERLAP_WAIT. Default: QUORLOCK_OVERLAP_SKIP.
     pub overlap: u32,
-    /// How often one tick may start, on all machines together. Default: no limit.
+    /// How many times one tick may start, on all machines together. Default: no limit.
     pub max_attempts: u32,
     /// How long after a failure or crash the same tick may start again. It does not delay other ticks. Default: 0.
     pub retry_after_ms: u32,
@@ -236,7 +236,7 @@ pub extern "C" fn quorlock_job_run_last_tick_ms(run: Option<&quorlock_job_run>) 
     boundary(run, || Ok(required("run", run)?.0.last_tick().map_or(0, epoch_ms)))
 }
 
-/// Returns which attempt at its tick the run is, from 1, or 0 for NULL.
+/// Returns the run's attempt number, from 1, or 0 for NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_job_run_attempt(run: Option<&quorlock_job_run>) -> u32 {
     boundary(run, || Ok(required("run", run)?.0.attempt()))

@@ -43,7 +43,7 @@ impl ScheduledJobBuilder {
         Self(self.0.overlap(overlap))
     }
 
-    /// Limits how often one tick may start. See [`crate::ScheduledJobBuilder::max_attempts`].
+    /// Limits how many times one tick may start. See [`crate::ScheduledJobBuilder::max_attempts`].
     pub fn max_attempts(self, max_attempts: impl Into<Option<u32>>) -> Self {
         Self(self.0.max_attempts(max_attempts))
     }

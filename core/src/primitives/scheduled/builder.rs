@@ -66,7 +66,7 @@ impl ScheduledJobBuilder {
         self
     }
 
-    /// Limits how often one tick may start, on all machines together. Defaults to no limit.
+    /// Limits how many times one tick may start, on all machines together. Defaults to no limit.
     pub fn max_attempts(mut self, max_attempts: impl Into<Option<u32>>) -> Self {
         self.policy.max_attempts = max_attempts.into();
         self
