@@ -22,41 +22,48 @@ PAGES = [*sorted(ROOT.glob("docs/*.md")), *sorted(ROOT.glob("docs/reference/*.md
 """The blocks in docs/frameworks need their hosts, so tests/recipes and tests/integrations run those."""
 
 
+def blocks_of(page: Path, language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+
+
 def blocks(language: str) -> list[str]:
     """The code blocks of one language. What has more than its name behind the ``` is no whole program."""
     pages = [*(ROOT / name for name in SHOWN), *PAGES]
-    found = [re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE) for page in pages]
+    found = [blocks_of(page, language) for page in pages]
     assert any(found), f"no page has a {language} block"
     return sum(found, [])
 
 
 def readme(language: str) -> None:
-    """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test, and the
-    folder has an orders.db with order 42, which a program that writes it leaves as paid."""
+    """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test. Only for the
+    reference, the folder has an orders.db with order 42. A program that writes that file leaves the order as paid."""
     if language == "rust":
         command = ["cargo", "test", "--quiet", "--profile", PROFILE, *RUST_EXAMPLES, "--doc"]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
         number = len(blocks("rust(?:,no_run)?"))
         assert done.returncode == 0 and f" {number} passed" in done.stdout, done.stdout + done.stderr
         return
-    for number, block in enumerate(blocks({"node": "js"}.get(language, language))):
+    mark = {"node": "js"}.get(language, language)
+    in_reference = {block for page in ROOT.glob("docs/reference/*.md") for block in blocks_of(page, mark)}
+    for number, block in enumerate(blocks(mark)):
+        needs_orders = block in in_reference
         with Bed() as bed, tempfile.TemporaryDirectory() as folder:
             urls = bed.servers(3).split(",")
             for name, url in zip(["localhost", "a", "b", "c"], [urls[0], *urls], strict=True):
                 block = re.sub(rf"redis://{name}\b(:\d+)?", url, block)
             database = sqlite3.connect(f"{folder}/orders.db")
-            with database:
-                database.execute("CREATE TABLE orders (id INTEGER PRIMARY KEY, state TEXT, fence INTEGER)")
-                database.execute("INSERT INTO orders VALUES (42, 'new', 0)")
+            if needs_orders:
+                with database:
+                    database.execute("CREATE TABLE orders (id INTEGER PRIMARY KEY, state TEXT, fence INTEGER)")
+                    database.execute("INSERT INTO orders VALUES (42, 'new', 0)")
             with Process(readme_program(language, number, block, folder), "", cwd=folder) as process:
                 code, output, errors = process.end()
                 assert code == 0, (block, code, output, errors)
-            state, fence = database.execute("SELECT state, fence FROM orders").fetchone()
-            if re.search("fenced_transaction|fencedTransaction", block):
-                (fence,) = database.execute("SELECT fence FROM quorlock_fences").fetchone()
-            database.close()
             if "orders.db" in block:
+                fences = "quorlock_fences" if re.search("fenced_transaction|fencedTransaction", block) else "orders"
+                state, fence = database.execute(f"SELECT state, (SELECT fence FROM {fences}) FROM orders").fetchone()
                 assert state == "paid" and fence > 0, (block, state, fence)
+            database.close()
 
 
 def readme_as_printed(_: str) -> None:
