@@ -24,8 +24,9 @@ test-git-url: setup-redis testbed $(NEW_NODE) tests/release/node_modules/.made #
 	tests/git_url.sh
 
 .PHONY: test-demo
-test-demo: demo ## run the demos, and the README's examples with the demo's packages
+test-demo: demo ## run the demos, and the README's examples and the tutorial with the demo's packages
 	$(PYTHON) -B tests/after_demo.py
+	$(PYTHON) -B tests/tutorial.py
 	UNFENCED=1 DIST=$(DIST) PREFIX=$(TARGET)/demo/prefix PROFILE=$(PROFILE) demo/run.sh
 	DIST=$(DIST) demo/fencing.sh 15
 
