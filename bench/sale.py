@@ -21,6 +21,7 @@ from on_stores import SERVER_OPTIONS, print_rows
 from plot import log_linear
 from process import Process
 from proxy import HOST, with_latency
+from ratios import ratio
 from round_trips import Redis, url_at
 from stores import PostgreSQL
 
@@ -37,8 +38,14 @@ VARIANTS = {
 AIMED_AT = ("redisson", "redisson-fair")
 RIVALS = {"The better of Redisson's lock and fair lock": AIMED_AT, **{VARIANTS[rival]: (rival,) for rival in ("redisson-spin", "row")}}
 FENCED = ("fenced", "overlapping")
+RATIOS = {
+    "Plain to Redisson's lock": ("plain", "redisson"),
+    "Fenced to Redisson's lock": ("fenced", "redisson"),
+    "Overlapping to Redisson's lock": ("overlapping", "redisson"),
+    "Fenced to plain": ("fenced", "plain"),
+}
 TIMEOUT_MS, DEFAULT_TTL_MS, SHORT_TTL_MS = 500, 30_000, 1000
-ITEMS, STOCK = 100, 1_000_000
+ITEMS, STOCK = 1000, 1_000_000
 # The warm-up spreads its buyers over several items, so that the JIT compiler sees more sales than one lock allows.
 WARM_UP_ITEMS, WARM_UP_LOAD = 8, 600
 FREEZE_S, FREEZE_LOAD = 1.5, 50
@@ -69,7 +76,7 @@ class Size(NamedTuple):
     window: float
 
 
-FULL = Size((50, 100, 200, 400), rounds=2, freezes=FREEZES, warm_up=8, lead_in=1, window=2.2)
+FULL = Size((50, 100, 200, 400), rounds=16, freezes=FREEZES, warm_up=8, lead_in=1, window=2.2)
 QUICK = Size((20, 200), rounds=1, freezes=FREEZES[:1], warm_up=0, lead_in=0.1, window=0.5)
 
 
@@ -156,7 +163,7 @@ class Shop:
 
     def take_oversold(self) -> int:
         """Return how many more sales there are than the stock has decreased by, and restore both tables."""
-        restore = f"WITH deleted AS (DELETE FROM sales), restocked AS (UPDATE stock SET quantity = {STOCK})"
+        restore = f"WITH deleted AS (DELETE FROM sales), restocked AS (UPDATE stock SET quantity = {STOCK} WHERE quantity <> {STOCK})"
         return int(self.database.sql(f"{restore} SELECT (SELECT count(*) FROM sales) - sum({STOCK} - quantity) FROM stock"))
 
     def offer(self, variant: str, load: int, lead_in: float, window: float, seed: int = 0, items: int = 1) -> Run:
@@ -257,6 +264,9 @@ def report_loads(results: Results, loads: tuple[int, ...], plot: Path) -> None:
         print_rows(title, [["Lock", *head], *([name, *(cell(results[variant, load]) for load in loads)] for variant, name in VARIANTS.items())])
     rows = [[VARIANTS[ours], name, *comparison(results, loads, ours, rivals)] for name, rivals in RIVALS.items() for ours in ("plain", *FENCED)]
     print_rows("Sales as a multiple of another lock's", [["Lock", "Compared with", *head, "Result"], *rows])
+    rates = {variant: [run.sales_per_second for run in results[variant, loads[-1]]] for variant in VARIANTS}
+    title = f"Ratios of sales in {len(rates['plain'])} rounds at {loads[-1]} buyers per second, with 90% intervals from resampling the rounds"
+    print_rows(title, [list(RATIOS), [ratio(rates[ours], rates[other]) for ours, other in RATIOS.values()]])
     errors = [
         [VARIANTS[variant], str(load), str(len(found)), found[0]]
         for (variant, load), runs in results.items()

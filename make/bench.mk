@@ -22,6 +22,6 @@ bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) test
 	$(TARGET)/test-python/bin/python -B bench/crowds.py --cache $(TARGET)/bench-cache --plot $(TARGET)/bench/waiter-load.svg $(CROWDS)
 
 .PHONY: bench-sale
-bench-sale: setup-redis setup-databases testbed ## benchmark a sale from two Spring Boot instances against Redisson and a row lock in 6 minutes (SALE: see bench/README.md)
+bench-sale: setup-redis setup-databases testbed ## benchmark a sale from two Spring Boot instances against Redisson and a row lock in about 30 minutes (SALE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare sale
 	$(PYTHON) -B bench/sale.py --cache $(TARGET)/bench-cache --out $(TARGET)/bench $(SALE)
