@@ -28,7 +28,7 @@ pub(crate) enum Mode {
 }
 
 /// The length of a token without its mode suffix.
-const BASE_TOKEN_LEN: usize = 73;
+pub(crate) const BASE_TOKEN_LEN: usize = 73;
 
 impl Mode {
     /// One mode for each set of keys that a name can have, starting with the exclusive lock.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 /// The largest fencing token that every language, JSON and SQL represent exactly.
 pub(crate) const MAX_FENCE: u64 = (1 << 53) - 1;
+/// How far the scripts let a fence differ from the clock.
+pub(crate) const FENCE_TOLERANCE_US: u64 = 500_000;
 
 /// The future reply to one request.
 pub(crate) type Response<T> = BoxFuture<'static, Result<T, BackendError>>;

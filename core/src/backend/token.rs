@@ -1,11 +1,16 @@
 //! Generates owner tokens. A token is secret, unique to one attempt, and drawn from the operating system's random generator.
 
 use crate::backend::keys::Keys;
+use crate::backend::mode::BASE_TOKEN_LEN;
 use crate::runtime::rng::Rng;
 
 /// If `exact_keys` is set, this replaces a token's first random bytes. The server can then distinguish such waiters from those that wait
 /// for the same name without the option.
-const EXACT_KEYS_MARKER: [u8; 4] = [0xe8, 0xac, 0x7e, 0x8a];
+pub(crate) const EXACT_KEYS_MARKER: [u8; 4] = [0xe8, 0xac, 0x7e, 0x8a];
+/// The length of a token's client part, which is a UUID in hex.
+pub(crate) const CLIENT_ID_LEN: usize = uuid::fmt::Simple::LENGTH;
+/// Where a token's random part starts, after the client part and a dot.
+pub(crate) const RANDOM_OFFSET: usize = CLIENT_ID_LEN + 1;
 /// The client part of a token that belongs to no client.
 pub(crate) const NO_CLIENT: &str = "00000000000000000000000000000000";
 
@@ -16,9 +21,9 @@ pub(crate) fn generate(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> Strin
     if keys.default_keys.is_some() {
         bytes[..EXACT_KEYS_MARKER.len()].copy_from_slice(&EXACT_KEYS_MARKER);
     }
-    let mut text = [b'.'; 73];
+    let mut text = [b'.'; BASE_TOKEN_LEN];
     client.simple().encode_lower(&mut text);
-    for (digits, byte) in text[33..].as_chunks_mut().0.iter_mut().zip(bytes) {
+    for (digits, byte) in text[RANDOM_OFFSET..].as_chunks_mut().0.iter_mut().zip(bytes) {
         *digits = [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
     }
     let mut token = str::from_utf8(&text).expect("hex digits are ASCII").to_owned();
@@ -28,7 +33,7 @@ pub(crate) fn generate(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> Strin
 
 /// Whether this client generated the token.
 pub(crate) fn belongs_to(token: &[u8], client: &uuid::Uuid) -> bool {
-    token.starts_with(client.simple().encode_lower(&mut [0; 32]).as_bytes())
+    token.starts_with(client.simple().encode_lower(&mut [0; CLIENT_ID_LEN]).as_bytes())
 }
 
 #[cfg(test)]

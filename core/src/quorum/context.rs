@@ -1,6 +1,7 @@
 //! What every operation needs of its client: the backends, the clock, the RNG, the counters and the shutdown stage.
 
 use crate::backend::interface::Backend;
+use crate::backend::reply::FENCE_TOLERANCE_US;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::runtime::interrupt::{InterruptMark, Interrupts};
 use crate::runtime::{self, Process, ProcessLocal, clock::Clock, clock::Moment, events, rng::Rng, sync::Locked};
@@ -10,8 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-/// How far the scripts let a fence differ from the clock.
-const FENCE_TOLERANCE_US: u64 = 500_000;
 /// How long a call of a drop-in retries before it warns, and the time between two such warnings of a client.
 const SILENT_RETRY_TIME: Duration = Duration::from_secs(10);
 const RETRY_WARNING_INTERVAL: Duration = Duration::from_secs(60);

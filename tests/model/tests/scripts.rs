@@ -5,11 +5,8 @@ use quorlock_model::clients::Event;
 use quorlock_model::engine::System;
 use quorlock_model::state::{Client, Faults, Mode, Model, Phase, State};
 use quorlock_tests::Server;
-use std::collections::HashMap;
-use std::fs::read_to_string;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Long enough that no lock expires by itself during a walk.
@@ -85,26 +82,6 @@ impl Connection {
     }
 }
 
-/// Returns a script with its includes expanded, each once.
-fn script(name: &str, included: &mut Vec<String>) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/src/backend/redis/scripts");
-    let mut text = String::new();
-    for line in read_to_string(folder.join(name)).unwrap().lines() {
-        match line.strip_prefix("-- include ") {
-            Some(other) if included.iter().any(|name| name == other) => {}
-            Some(other) => {
-                included.push(other.to_owned());
-                text += &script(other, included);
-            }
-            None => text.extend([line, "\n"]),
-        }
-    }
-    text
-}
-
-/// The scripts that have been loaded, by name.
-type Scripts = HashMap<&'static str, String>;
-
 /// The state that a real client would keep.
 struct Waiter {
     token: String,
@@ -132,7 +109,6 @@ impl Waiter {
 /// One walk, as the server sees it.
 struct Walk<'a> {
     server: &'a Server,
-    scripts: &'a mut Scripts,
     connection: Connection,
     waiters: Vec<Waiter>,
     break_fence: i64,
@@ -140,7 +116,7 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn run(&mut self, name: &'static str, keys: usize, args: &[&str]) -> Reply {
-        let text = self.scripts.entry(name).or_insert_with(|| script(&format!("shared/{name}.lua"), &mut Vec::new()));
+        let text = quorlock::script_source(&format!("shared/{name}.lua")).unwrap();
         let count = keys.to_string();
         let parts: Vec<&str> = [&["EVAL", text, &count], &KEYS[..keys], args].concat();
         self.connection.call(&parts)
@@ -288,7 +264,7 @@ fn model_state(state: &State, clients: usize) -> (Vec<u8>, Vec<usize>, [i64; 3])
 }
 
 /// Runs one random walk on the model and on a server. Returns `None` if that took too long.
-fn walk(server: &Server, scripts: &mut Scripts, clients: &str, seed: u64) -> Option<()> {
+fn walk(server: &Server, clients: &str, seed: u64) -> Option<()> {
     const FAULTS: Faults =
         Faults { crashes: 1, pauses: 1, slow: 1, cancels: 1, disconnects: 1, late: 1, lock_breaks: 1 };
     // Faults end a walk early, so half of the walks have none.
@@ -296,7 +272,7 @@ fn walk(server: &Server, scripts: &mut Scripts, clients: &str, seed: u64) -> Opt
     let mut connection = Connection::open(server);
     connection.call(&["FLUSHALL"]);
     let waiters = model.kinds.iter().enumerate().map(|(i, kind)| Waiter::new(seed, i, kind.mode)).collect();
-    let mut real = Walk { server, scripts, connection, waiters, break_fence: 0 };
+    let mut real = Walk { server, connection, waiters, break_fence: 0 };
     let (began, mut state, mut trace, mut random) = (Instant::now(), model.start(), Vec::new(), seed);
     while trace.len() < 100 {
         let mut steps = Vec::new();
@@ -327,8 +303,7 @@ fn walk(server: &Server, scripts: &mut Scripts, clients: &str, seed: u64) -> Opt
 
 fn assert_model_matches_scripts(clients: &str) {
     let server = Server::start();
-    let mut scripts = Scripts::new();
-    let walks = (0..2000).filter_map(|seed| walk(&server, &mut scripts, clients, seed)).take(200);
+    let walks = (0..2000).filter_map(|seed| walk(&server, clients, seed)).take(200);
     assert_eq!(walks.count(), 200, "the machine is too slow");
 }
 

@@ -45,14 +45,6 @@ fn fields() -> Vec<Vec<u8>> {
     (0..200).map(|i| i.to_string().into_bytes()).collect()
 }
 
-/// Loads one of quorlock's scripts by file name, with its includes expanded.
-fn script(file: &str) -> String {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../core/src/backend/redis/scripts");
-    let text = std::fs::read_to_string(format!("{folder}/{file}")).unwrap();
-    let expand = |line: &str| line.strip_prefix("-- include ").map_or(line.to_owned(), |file| script(file.trim_end()));
-    text.split_inclusive('\n').map(expand).collect()
-}
-
 /// The inputs of one operation. The value of its key starts at 0.
 struct Scripts([redis::Script; 9]);
 
@@ -216,8 +208,8 @@ fn raw_blocking(c: &mut redis::Connection, s: &Scripts, verb: &str, i: usize) {
 
 /// Times `n` calls of each operation in each of the four variants, in alternating blocks. Returns the latencies in microseconds.
 pub fn run(rt: &tokio::runtime::Runtime, client: &Client, url: &str, n: usize) -> Value {
-    let semaphore = [script("shared/acquire.lua"), script("shared/release.lua")];
-    let [take, release] = &semaphore;
+    let [take, release] =
+        ["shared/acquire.lua", "shared/release.lua"].map(|file| quorlock::script_source(file).unwrap());
     let scripts = Scripts(
         [COMPARE, DECREMENT, TRANSFER, FENCED, TAKE, take, release, FENCED_CALL, INCREMENT].map(redis::Script::new),
     );

@@ -6,6 +6,7 @@ mod atomic;
 mod checks;
 mod cluster;
 mod connection;
+mod constants;
 mod decode;
 mod errors;
 mod factory;

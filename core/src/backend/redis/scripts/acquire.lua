@@ -1,7 +1,7 @@
--- Acquires the lock if it is free and no live waiter is ahead. Otherwise, with if_busy = 1, queues the token at `ticket`, or at the end
+-- Acquires the lock if it is free and no live waiter is ahead. Otherwise, with IF_BUSY_QUEUE, queues the token at `ticket`, or at the end
 -- if that is 0. Replies {1, fence}, or {0, the lock's PTTL, rank in the queue or -1, ticket, the server's time}. The first fast path
 -- replies with the fence alone, which is cheaper than an array. The arguments after the third are optional.
--- With if_busy = 3, a token that does not get the lock leaves the queue.
+-- With IF_BUSY_LEAVE, a token that does not get the lock leaves the queue. ../constants.rs defines the names in capitals.
 -- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the sixth element of the busy
 -- reply is a fingerprint of the holder's token. A seventh element means that the token was queued already.
 local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
@@ -13,9 +13,9 @@ local key_count = redis.pcall('EXISTS', lock_key, label_key, queue_key)
 if key_count == 0 then
   local time, fence_string = redis.call('TIME'), proposal_us
   local fence = time[1] * 1000000 + time[2]
-  local is_ahead = quorum_us and fence > quorum_us + 500000
+  local is_ahead = quorum_us and fence > quorum_us + FENCE_TOLERANCE_US
   if is_ahead then fence = quorum_us + 0 end
-  if fence_string and fence_string ~= '0' and math.abs(fence_string - fence) <= 500000 then
+  if fence_string and fence_string ~= '0' and math.abs(fence_string - fence) <= FENCE_TOLERANCE_US then
     fence = fence_string + 0
   elseif is_ahead then
     fence_string = quorum_us
@@ -35,7 +35,7 @@ end
 -- Fast path: another token holds the lock, and a new waiter joins the end of the queue. It must have the same effect as enqueue() and
 -- queued_reply(). If the lock is the only key, there is no queue to read.
 local owner, may_have_queue = redis.pcall('GET', lock_key), key_count ~= 1
-local joins_at_end = if_busy == '1' and ticket == '0' and inquire ~= '1' and type(owner) == 'string' and owner ~= token
+local joins_at_end = if_busy == IF_BUSY_QUEUE and ticket == '0' and inquire ~= '1' and type(owner) == 'string' and owner ~= token
 if joins_at_end and not (may_have_queue and redis.pcall('ZSCORE', queue_key, token)) then
   local last_ticket = may_have_queue and tonumber(redis.call('ZRANGE', queue_key, '-1', '-1', 'WITHSCORES')[2] or '0') or 0
   local time = redis.call('TIME')
@@ -43,7 +43,7 @@ if joins_at_end and not (may_have_queue and redis.pcall('ZSCORE', queue_key, tok
   if last_ticket + 1 <= now then
     redis.call('ZADD', queue_key, time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6)), token)
     local free_in_ms = redis.call('PTTL', lock_key)
-    local queue_ttl_ms = (free_in_ms < 0 and 10000 or free_in_ms) + 5000
+    local queue_ttl_ms = (free_in_ms < 0 and MAX_CHECK_INTERVAL_MS or free_in_ms) + QUEUE_MARGIN_MS
     if not may_have_queue or redis.call('PTTL', queue_key) < queue_ttl_ms then
       redis.call('PEXPIRE', queue_key, string.format('%.0f', queue_ttl_ms))
     end
@@ -88,13 +88,13 @@ end
 
 local function with_fingerprint(reply)
   local holder = inquire == '1' and (owner or redis.call('GET', lock_key))
-  if holder then reply[6] = (#holder == 73 and '' or 'foreign ') .. redis.sha1hex(holder) end
+  if holder then reply[6] = (#holder == BASE_TOKEN_LEN and '' or 'foreign ') .. redis.sha1hex(holder) end
   return reply
 end
 
 -- From here on, `head` is set only if the lock is free and another waiter is first.
-if if_busy ~= '1' then
-  local rank = if_busy == '3' and redis.pcall('ZRANK', queue_key, token)
+if if_busy ~= IF_BUSY_QUEUE then
+  local rank = if_busy == IF_BUSY_LEAVE and redis.pcall('ZRANK', queue_key, token)
   if type(rank) == 'number' then redis.call('ZREM', queue_key, token) end
   if rank == 0 then notify_first(prefix, math.max(redis.call('PTTL', lock_key), 0)) end
   if head then hand_over(prefix, window_ms) end

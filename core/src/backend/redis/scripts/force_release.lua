@@ -15,7 +15,7 @@ local owner, pttl, delay_ms = redis.call('GET', lock_key) or '', redis.call('PTT
 local recorded_token, recorded_ms = string.match(redis.call('GET', delay_key) or '', '^(%S+) (%d+)$')
 if owner == recorded_token then
   delay_ms = math.min(pttl, tonumber(recorded_ms))
-elseif string.sub(owner, 1, 33) == string.sub(placeholder, 1, 33) then
+elseif string.sub(owner, 1, CLIENT_ID_AND_DOT_LEN) == string.sub(placeholder, 1, CLIENT_ID_AND_DOT_LEN) then
   -- The owner is the placeholder of an earlier forced release, whose delay still applies.
   delay_ms = pttl
 end

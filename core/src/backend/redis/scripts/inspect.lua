@@ -10,7 +10,7 @@ if fence and not tonumber(fence) then return redis.error_reply('NOTAFENCE string
 local waiters = redis.pcall('ZCARD', queue_key)
 if type(waiters) == 'table' then return type_error(waiters, 'NOTAQUEUE', queue_key) end
 local label = owner and redis.pcall('GET', label_key)
-local client_id = owner and #owner == 73 and string.match(owner, '^(' .. string.rep('%x', 32) .. ')%.%x+$')
+local client_id = owner and #owner == BASE_TOKEN_LEN and string.match(owner, '^(' .. string.rep('%x', CLIENT_ID_LEN) .. ')%.%x+$')
 return {
   redis.call('PTTL', lock_key), client_id or false, owner and redis.sha1hex(owner), fence and tonumber(fence),
   type(label) == 'string' and label, waiters,

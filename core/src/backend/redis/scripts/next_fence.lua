@@ -9,4 +9,4 @@ if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) en
 redis.call('DEL', label_key)
 local fence = next_fence(fence_key, proposal_us, math.max(redis.call('PTTL', lock_key), 0))
 if type(fence) == 'table' then return fence end
-return {fence, math.min(now_us() + 3600000000, 9007199254740991)}
+return {fence, math.min(now_us() + MAX_FENCE_LEAD_US, MAX_FENCE)}

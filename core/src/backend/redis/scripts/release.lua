@@ -1,6 +1,6 @@
 -- Releases the lock and hands it off to the first waiter. If the token does not hold the lock, removes it from the queue instead. With a
 -- delay_ms other than 0, the lock is not deleted but expires after that time. Replies 1 if the token held the lock, or 0. The arguments
--- after the first are optional.
+-- after the first are optional. ../constants.rs defines the names in capitals.
 local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
 local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
 delay_ms = delay_ms or '0'
@@ -22,16 +22,16 @@ if is_owner and delay_ms == '0' then
   -- Fast path for a handoff: the first waiter is alive, no other client needs a notification, and the clock is past the last fence. It
   -- must have the same effect as hand_over().
   local time = redis.call('TIME')
-  local client, next_client = string.sub(head, 1, 32), second and string.sub(second, 1, 32)
+  local client, next_client = string.sub(head, 1, CLIENT_ID_LEN), second and string.sub(second, 1, CLIENT_ID_LEN)
   local channel = prefix .. 'wake:' .. client
-  local is_alive = (string.sub(head, 34, 41) ~= 'e8ac7e8a' or queue_key ~= lock_key .. ':queue')
-    and (next_client ~= client or client == string.sub(token, 1, 32))
+  local is_alive = (string.sub(head, MARKER_START, MARKER_END) ~= EXACT_KEYS_MARKER or queue_key ~= lock_key .. ':queue')
+    and (next_client ~= client or client == string.sub(token, 1, CLIENT_ID_LEN))
     and (redis.pcall('PUBSUB', 'NUMSUB', channel)[2] or 0) > 0
-  local previous = is_alive and tonumber(window_ms) <= 30000 and tonumber(redis.pcall('GET', fence_key) or '0')
+  local previous = is_alive and tonumber(window_ms) <= SHORT_TTL_MS and tonumber(redis.pcall('GET', fence_key) or '0')
   local clock_us = time[1] * 1000000 + time[2]
-  if previous and previous < clock_us and not (quorum_us and clock_us > quorum_us + 500000) then
+  if previous and previous < clock_us and not (quorum_us and clock_us > quorum_us + FENCE_TOLERANCE_US) then
     local now = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
-    if redis.pcall('SET', fence_key, now, 'PX', '86430000').err then return 1 end
+    if redis.pcall('SET', fence_key, now, 'PX', SHORT_LOCK_FENCE_TTL_MS).err then return 1 end
     if redis.pcall('SET', lock_key, head, 'PX', window_ms).err then return 1 end
     local suffix = window_ms .. ' ' .. lock_key
     if second then
@@ -42,8 +42,8 @@ if is_owner and delay_ms == '0' then
       return 1
     end
     redis.call('ZREM', queue_key, head)
-    if string.sub(client, 13, 13) == '8' then
-      redis.pcall('SET', handoff_key, client .. ' ' .. now, 'PX', string.format('%d', window_ms + 10000))
+    if string.sub(client, UUID_VERSION_POSITION, UUID_VERSION_POSITION) == CLAIMING_UUID_VERSION then
+      redis.pcall('SET', handoff_key, client .. ' ' .. now, 'PX', string.format('%d', window_ms + HANDOFF_MARGIN_MS))
     end
     if not second_is_dead then return 1 end
   end

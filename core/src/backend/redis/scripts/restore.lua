@@ -9,7 +9,7 @@ if stored_fence > tonumber(fence) then return 0 end
 local owner = redis.pcall('GET', lock_key)
 if owner then
   -- Other libraries issue no fence, so the age of their locks is unknown.
-  local has_fence = type(owner) == 'string' and #owner == 73 and string.match(owner, '^%x+%.%x+$')
+  local has_fence = type(owner) == 'string' and #owner == BASE_TOKEN_LEN and string.match(owner, '^%x+%.%x+$')
   if not (restarted == '1' and has_fence and stored_fence > 0 and stored_fence < tonumber(fence)) then return 0 end
   if owner == token then ttl_ms = format_int(math.max(redis.call('PTTL', lock_key), tonumber(ttl_ms))) end
   redis.call('DEL', label_key)

@@ -45,11 +45,11 @@ local function copy_fence(from, to)
   local previous = get_fence(to)
   if not fence or not previous or fence <= previous then return end
   local pttl = redis.call('PTTL', from)
-  redis.pcall('SET', to, fence_string, 'PX', string.format('%.0f', pttl > 0 and pttl or 86400000))
+  redis.pcall('SET', to, fence_string, 'PX', string.format('%.0f', pttl > 0 and pttl or FENCE_RETENTION_MS))
 end
 
 if script == 'inspect.lua' then
-  local held_by_this_version = string.sub(tostring(redis.pcall('GET', lock_key)), 34, 41) == 'e8ac7e8a'
+  local held_by_this_version = string.sub(tostring(redis.pcall('GET', lock_key)), MARKER_START, MARKER_END) == EXACT_KEYS_MARKER
   if twin_is_free and not held_by_this_version and (get_fence(twin_fence_key) or 0) >= (get_fence(fence_key) or 0) then
     fence_key = twin_fence_key
   end

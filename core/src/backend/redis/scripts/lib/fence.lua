@@ -23,13 +23,13 @@ end
 -- The TTL of a fence key in ms: retention_ms (default 24 h) after the lock's expiry or the fence's own time, whichever is later. Only a
 -- client that acquires for itself passes retention_ms. A waiter that gets a handoff may run a version that relies on the 24 h.
 local function fence_ttl(fence, now, ttl_ms, retention_ms)
-  if not retention_ms and fence == now and tonumber(ttl_ms) <= 30000 then return '86430000' end
-  return format_int(math.max(tonumber(ttl_ms), (fence - now) / 1000) + (retention_ms or 86400000))
+  if not retention_ms and fence == now and tonumber(ttl_ms) <= SHORT_TTL_MS then return SHORT_LOCK_FENCE_TTL_MS end
+  return format_int(math.max(tonumber(ttl_ms), (fence - now) / 1000) + (retention_ms or FENCE_RETENTION_MS))
 end
 
 -- Whether to reject a fence from other servers: it is over an hour ahead, or too large for a double. One server's broken clock must not
 -- spread to the others.
-local function is_too_high(fence, now) return fence > now + 3600000000 or fence >= 9007199254740992 end
+local function is_too_high(fence, now) return fence > now + MAX_FENCE_LEAD_US or fence >= FIRST_INEXACT_FENCE end
 
 -- Stores and returns a fence above all earlier ones, or returns an error table. It starts from the client's proposal, or from the clock
 -- if the two differ by more than 500 ms. Callers write the fence before the lock, so that a failed script leaves no lock behind.
@@ -40,15 +40,15 @@ local function next_fence(key, proposal_us, ttl_ms, retention_ms)
   local stored = redis.pcall('GET', key)
   if type(stored) == 'table' then return type_error(stored, 'NOTAFENCE', key) end
   local now = now_us()
-  local time = quorum_us and now > quorum_us + 500000 and tonumber(quorum_us) or now
+  local time = quorum_us and now > quorum_us + FENCE_TOLERANCE_US and tonumber(quorum_us) or now
   local fence = tonumber(proposal_us)
-  if math.abs(fence - time) > 500000 then fence = time end
+  if math.abs(fence - time) > FENCE_TOLERANCE_US then fence = time end
   if stored then
     local previous = tonumber(stored)
     if not previous then return redis.error_reply('NOTAFENCE string ' .. key) end
     if previous >= fence then fence = previous + 1 end
   end
-  if fence > 9007199254740991 then return redis.error_reply('FENCEEXHAUSTED ' .. key) end
+  if fence > MAX_FENCE then return redis.error_reply('FENCEEXHAUSTED ' .. key) end
   local reply = redis.pcall('SET', key, format_int(fence), 'PX', fence_ttl(fence, now, ttl_ms, retention_ms))
   if reply.err then return reply end
   return fence

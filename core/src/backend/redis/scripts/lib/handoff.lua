@@ -37,8 +37,8 @@ local function hand_over(prefix, window_ms)
     if receivers > 0 then
       if next_receivers == 0 then notify_first(prefix, window_ms) end
       local client = client_of(head)
-      if string.sub(client, 13, 13) == '8' then
-        redis.pcall('SET', handoff_key, client .. ' ' .. format_int(fence), 'PX', format_int(window_ms + 10000))
+      if string.sub(client, UUID_VERSION_POSITION, UUID_VERSION_POSITION) == CLAIMING_UUID_VERSION then
+        redis.pcall('SET', handoff_key, client .. ' ' .. format_int(fence), 'PX', format_int(window_ms + HANDOFF_MARGIN_MS))
       end
       if waiters[2] and client_of(waiters[2]) == client then notify_another_client(prefix, window_ms, client, 1e9) end
       return

@@ -1,7 +1,7 @@
 -- A lock's wait queue: a sorted set of owner tokens, scored by ticket. Needs lib/fence.lua, and the locals lock_key and queue_key.
 
 -- A token starts with its client's ID.
-local function client_of(token) return string.sub(token, 1, 32) end
+local function client_of(token) return string.sub(token, 1, CLIENT_ID_LEN) end
 
 -- The client that runs this script, and so is alive. The first argument of a holder or a waiter is its token.
 local own_client = client_of(unpack(ARGV) or '')
@@ -23,7 +23,7 @@ end
 -- Whether the waiter is alive and waits for this lock. A waiter for the same name with exact_keys (see lib/exact_keys.lua) is woken
 -- instead, so that it moves to that lock's own queue.
 local function is_waiting(prefix, token)
-  if string.sub(token, 34, 41) == 'e8ac7e8a' and queue_key == lock_key .. ':queue' then
+  if string.sub(token, MARKER_START, MARKER_END) == EXACT_KEYS_MARKER and queue_key == lock_key .. ':queue' then
     notify_check_in(prefix, 0, token)
     return false
   end
@@ -105,7 +105,7 @@ end
 -- {nil, 1} if it was queued already. The queue does not expire while it is in use, because one waiter of each client checks the lock soon
 -- after its known expiry, or every 10 s if none is known.
 local function queued_reply(token, ticket, free_in_ms, was_queued)
-  local queue_ttl_ms = (free_in_ms < 0 and 10000 or free_in_ms) + 5000
+  local queue_ttl_ms = (free_in_ms < 0 and MAX_CHECK_INTERVAL_MS or free_in_ms) + QUEUE_MARGIN_MS
   if redis.call('PTTL', queue_key) < queue_ttl_ms then redis.call('PEXPIRE', queue_key, format_int(queue_ttl_ms)) end
   local reply = {0, free_in_ms, redis.call('ZRANK', queue_key, token) or -1, tonumber(ticket), now_us()}
   if was_queued then reply[6], reply[7] = false, 1 end

@@ -18,9 +18,9 @@
 -- include lib/fence.lua
 -- include lib/queue.lua
 
-local function mode_of(token) return string.sub(token, 74) end
+local function mode_of(token) return string.sub(token, MODE_START) end
 
-local function takes_several(token) return string.find(token, '.', 74, true) end
+local function takes_several(token) return string.find(token, '.', MODE_START, true) end
 
 -- Returns how many permits the token takes, and the semaphore's capacity as its client has configured it.
 local function permits_of(token)
@@ -149,7 +149,7 @@ end
 local function is_stalled(prefix, head, is_caller)
   local now_ms = math.floor(now_us() / 1000)
   local recorded_head, checked_at = string.match(tostring(redis.pcall('HGET', metadata_key, 'first')), '^(%S+) (%d+)$')
-  if recorded_head == head and not is_caller then return now_ms - tonumber(checked_at) > 5000 end
+  if recorded_head == head and not is_caller then return now_ms - tonumber(checked_at) > STALLED_AFTER_MS end
   set_metadata('first', head .. ' ' .. format_int(now_ms), 10000)
   if not is_caller then notify_first(prefix, next_expiry_ms(), head) end
   return false

@@ -1,4 +1,4 @@
--- Like ../acquire.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With if_busy = 2 the client cannot
+-- Like ../acquire.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With IF_BUSY_POLL the client cannot
 -- receive notifications, so it polls instead of queueing.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, ttl_ms, _, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
@@ -9,7 +9,7 @@ local err = remove_expired()
 if err then return err end
 local blocker = admit_waiters(prefix, window_ms, token)
 -- A polling writer is not blocked by the readers that it blocks itself.
-if if_busy == '2' and mode_of(token) == 'w' and redis.call('ZCARD', lock_key) == 0 then blocker = nil end
+if if_busy == IF_BUSY_POLL and mode_of(token) == 'w' and redis.call('ZCARD', lock_key) == 0 then blocker = nil end
 local is_granted = validate_grant(token)
 
 -- Readers do not exclude each other, so they all have the same fingerprint.
@@ -21,9 +21,9 @@ local function with_fingerprint(reply)
 end
 
 if not is_granted and (blocker or not has_room(token)) then
-  if if_busy ~= '1' then
-    if if_busy == '2' and mode_of(token) == 'w' then block_readers() end
-    if if_busy == '3' and redis.pcall('ZREM', queue_key, token) == 1 then
+  if if_busy ~= IF_BUSY_QUEUE then
+    if if_busy == IF_BUSY_POLL and mode_of(token) == 'w' then block_readers() end
+    if if_busy == IF_BUSY_LEAVE and redis.pcall('ZREM', queue_key, token) == 1 then
       local head = admit_waiters(prefix, window_ms)
       if head then notify_first(prefix, next_expiry_ms(), head) end
     end
@@ -38,7 +38,7 @@ if not is_granted and (blocker or not has_room(token)) then
   if capacity ~= other_capacity then
     local recorded = redis.pcall('HGET', metadata_key, 'permits')
     local largest = math.max(capacity, other_capacity, type(recorded) == 'string' and tonumber(recorded) or 0)
-    set_metadata('permits', format_int(largest), math.max(next_expiry_ms(), 0) + 5000)
+    set_metadata('permits', format_int(largest), math.max(next_expiry_ms(), 0) + QUEUE_MARGIN_MS)
   end
   -- With an earlier ticket than all other waiters, the token may have room after all.
   local is_first = redis.call('ZRANK', queue_key, token) == 0
@@ -51,7 +51,7 @@ if not is_granted and (blocker or not has_room(token)) then
       end
     end
     -- If only the first waiter blocks the token, check again within 5 s, because that waiter may be stalled.
-    local check_in_ms = has_room(token) and math.min(next_expiry_ms(), 5000) or next_expiry_ms()
+    local check_in_ms = has_room(token) and math.min(next_expiry_ms(), STALLED_AFTER_MS) or next_expiry_ms()
     return with_fingerprint(queued_reply(token, ticket, check_in_ms, was_queued))
   end
 end

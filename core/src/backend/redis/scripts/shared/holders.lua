@@ -8,8 +8,8 @@ local reply = {0}
 for i = 1, #members, 2 do
   local member, left_ms = members[i], math.ceil(tonumber(members[i + 1]) - now_ms)
   if left_ms > 0 then reply[1] = reply[1] + 1 end
-  if left_ms > 0 and not string.find(member, '+', 74, true) then
-    reply[#reply + 1] = string.sub(member, 1, 32)
+  if left_ms > 0 and not string.find(member, '+', MODE_START, true) then
+    reply[#reply + 1] = string.sub(member, 1, CLIENT_ID_LEN)
     reply[#reply + 1] = left_ms
     -- A user with only the permissions for locks sees no labels.
     local label = redis.pcall('HGET', metadata_key, member)

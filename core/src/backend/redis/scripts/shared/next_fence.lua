@@ -16,4 +16,4 @@ local fence = next_fence(fence_key, proposal_us, 0)
 if type(fence) == 'table' then return fence end
 -- This keeps restore.lua from restoring a force-released permit after a restart.
 if pttl > 0 then set_metadata('broken', format_int(fence), pttl) end
-return {fence, math.min(now_us() + 3600000000, 9007199254740991)}
+return {fence, math.min(now_us() + MAX_FENCE_LEAD_US, MAX_FENCE)}
