@@ -12,7 +12,7 @@ use std::cell::RefCell;
 
 /// A script prefix that freezes a real server's time. TIME returns the last argument, and each millisecond of a TTL
 /// lasts ten minutes. It also records what the script publishes.
-const FROZEN_TIME: &str = "
+pub(super) const FROZEN_TIME: &str = "
 local real, SLOW, now = redis, 600000, table.remove(ARGV)
 local function slow(ms) return (tonumber(ms) or 0) > 0 and ms % 1 == 0 and string.format('%.0f', (ms + 1) * SLOW) or ms end
 local function still(call)
@@ -29,14 +29,14 @@ end
 local redis = setmetatable({call = still(real.call), pcall = still(real.pcall)}, {__index = real})
 ";
 
-const ADVANCE_TIME: &str = "for _, key in ipairs(KEYS) do
+pub(super) const ADVANCE_TIME: &str = "for _, key in ipairs(KEYS) do
   local left = real.call('PTTL', key)
   if left > 0 then real.call('PEXPIRE', key, string.format('%.0f', left - ARGV[1] * SLOW)) end
 end";
 
 /// Dumps all keys in a normal form, because hashes and sets have no order and server versions format scores
 /// differently.
-const DUMP: &str = "local all = {}
+pub(super) const DUMP: &str = "local all = {}
 for _, key in ipairs(KEYS) do
   local kind = redis.call('TYPE', key).ok
   local read = {string = {'MGET', key}, hash = {'HGETALL', key}, list = {'LRANGE', key, 0, -1}, set = {'SMEMBERS', key},

@@ -3,6 +3,7 @@
 mod acl;
 mod cluster;
 mod failover;
+mod fast_paths;
 mod handshake;
 mod long_ttl;
 mod memory;
