@@ -5,9 +5,9 @@ fmt: ## format the Rust code
 	cargo fmt --all
 
 .PHONY: lint
-lint: test-lint ## check formatting, clippy, ruff, oxlint, types and the project rules
+lint: test-lint ## check formatting, clippy, ruff, oxlint, luacheck, shellcheck, types and the project rules
 .PHONY: test-lint
-test-lint: setup-sqlite lint-python lint-node ## the same as lint
+test-lint: setup-sqlite lint-python lint-node lint-scripts ## the same as lint
 	$(REQUIRE_GIT)
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
@@ -34,6 +34,12 @@ lint-python: setup-build $(TARGET)/lint-tools/.made ## lint and type-check the P
 .PHONY: lint-node
 lint-node: bindings-node/node_modules/.made ## lint and type-check the JavaScript
 	cd bindings-node && npm run --silent lint
+
+.PHONY: lint-scripts
+lint-scripts: setup-lint ## lint the Lua and shell scripts that are newer than their linters (internal)
+	$(REQUIRE_GIT)
+	$(PYTHON) tools/lint_scripts.py
+	$(PYTHON) tests/script_linters.py
 
 .PHONY: test-workflows
 test-workflows: setup-build ## check the GitHub workflows with actionlint
