@@ -26,7 +26,8 @@ final class Claim {
 
     /** Prepares a claim that also sets the savepoint of a {@link SqlBlock}. Turn autocommit off before you run it. */
     static Claim forBlock(Database database, Lease lease, @Nullable Duration waitTime, @Nullable Duration idleTimeout) throws SQLException {
-        return new Claim(database, lease, waitTime, idleTimeout, !database.isAlwaysInTransaction(), true, true);
+        // The database must confirm that: Connector/J skips setAutoCommit(false) if it has missed a SET autocommit = 1.
+        return new Claim(database, lease, waitTime, idleTimeout, !database.isAlwaysInTransaction(), false, true);
     }
 
     /** Returns whether to release the lease after a claim in this database. It fails for a lease that must never be released early. */

@@ -65,6 +65,7 @@ class FencedTransactionTest {
     private final String driver;
     private final Client client = Client.builder("memory://" + UUID.randomUUID()).ttl(Duration.ofHours(1)).serverTimeout(Duration.ofMinutes(1)).build();
     private final Lease lease = client.lock("stock").acquire();
+    private String url;
     private Connection db;
     private Connection other;
 
@@ -74,7 +75,7 @@ class FencedTransactionTest {
 
     @BeforeEach
     void connect(@TempDir Path folder) throws SQLException {
-        String url = driver.equals("sqlite")
+        url = driver.equals("sqlite")
                 ? "jdbc:sqlite:" + folder.resolve("shop.db") + "?journal_mode=WAL"
                 : Jdbc.url(driver, SERVERS.computeIfAbsent(driver, key -> new Testbed(key.replace("mariadb", "mysql"))).ask("servers 1"));
         db = DriverManager.getConnection(url);
@@ -283,15 +284,39 @@ class FencedTransactionTest {
         assertTrue(lease.release());
     }
 
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aBodyNeverRunsInAnAutocommitModeThatTheDriverHasMissed(boolean releaseAfterClaim) throws SQLException {
+        boolean misses = driver.equals("mysql");
+        try (Connection pooled = DriverManager.getConnection(url + (misses ? "&useLocalSessionState=true" : ""))) {
+            pooled.setAutoCommit(false);
+            if (misses || driver.equals("mariadb")) {
+                execute(pooled, "SET autocommit = 1");
+            }
+            FencedTransaction transaction = Sql.fencedTransaction(pooled, lease).releaseAfterClaim(releaseAfterClaim);
+            Task<Connection, SQLException> body = connection -> {
+                decrement(connection);
+                assertEquals(10, stock(other), "the write was committed at once");
+            };
+            if (misses) {
+                assertThrows(InvalidArgumentException.class, () -> transaction.run(body));
+                assertTrue(lease.held());
+            } else {
+                transaction.run(body);
+            }
+            assertEquals(misses ? 10 : 9, stock(other));
+        }
+    }
+
     @Test
-    void onlyAConnectionInAutocommitModeIsProbedForATransaction() throws SQLException {
+    void onlyABlockOrAConnectionInAutocommitModeIsProbedForATransaction() throws SQLException {
         // The claim in autocommit mode, the claim alone, the claim with a waitTime, and a whole block.
         List<String> expected = switch (driver) {
             case "postgresql" -> List.of("LOCK", "WITH", "DO WITH", "SAVEPOINT WITH RELEASE");
             case "sqlite" -> List.of("INSERT BEGIN ROLLBACK", "INSERT BEGIN INSERT", "PRAGMA PRAGMA INSERT BEGIN INSERT PRAGMA",
                     "INSERT BEGIN SAVEPOINT INSERT RELEASE");
             default -> List.of("SAVEPOINT RELEASE", "INSERT SELECT SELECT INSERT", "SELECT SET INSERT SELECT SELECT INSERT SET",
-                    "SAVEPOINT INSERT RELEASE");
+                    "SAVEPOINT ROLLBACK INSERT RELEASE");
         };
         List<List<String>> sent = List.of(new ArrayList<>(), new ArrayList<>(), new ArrayList<>(), new ArrayList<>());
         assertThrows(InvalidArgumentException.class, () -> Sql.claimFence(recording(sent.get(0)), lease));
