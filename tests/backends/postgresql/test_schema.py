@@ -118,7 +118,7 @@ def test_a_first_installation_waits_for_another_one(server, drop_schema, connect
 def test_a_first_user_who_may_not_create_the_schema_gets_the_advice_for_rotating_users(server, drop_schema, connect, stack):
     stack.callback(server.sql, "DROP USER may")
     server.sql(f"CREATE USER may PASSWORD '{PASSWORD}'")
-    assert_refused(connect(server.url_of("may")), "denied for database.*users rotate.*CREATE SCHEMA quorlock AUTHORIZATION shared_role")
+    assert_refused(connect(server.url_of("may")), "denied for database.*users rotate.*Setup and permissions.*docs/postgresql.md")
 
 
 @pytest.mark.parametrize("is_installed", [False, True])
@@ -134,7 +134,8 @@ def test_rotating_users_share_the_schema_after_the_steps_of_the_guide(server, dr
     with connect(server.url_of("march")) as first:
         assert first.acquire("job").release()
     if is_installed:
-        assert_refused(connect(server.url_of("april")), "users rotate.*CREATE SCHEMA quorlock AUTHORIZATION shared_role")
+        assert_refused(connect(server.url_of("april")), "users rotate.*Setup and permissions.*docs/postgresql.md")
+        assert "\n## Setup and permissions\n" in (ROOT / "docs/postgresql.md").read_text()
         server.sql(printed("REASSIGN OWNED"))
     with connect(server.url_of("april")).lock("job"):
         server.sql("DROP OWNED BY march; DROP USER march")

@@ -19,7 +19,7 @@ const VERSION: &str = "SELECT coalesce(substring(obj_description(c.oid, 'pg_clas
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// The schema belongs to its first user, and dropping it with that user frees every lock.
 const ROTATING_USERS: &str = "If your users rotate, their shared role must own the schema instead: \
-    run CREATE SCHEMA quorlock AUTHORIZATION shared_role before the first lock";
+    see \"Setup and permissions\" in docs/postgresql.md";
 
 pub(super) struct Installed {
     version: u64,
