@@ -129,7 +129,10 @@ public final class ClientBuilder {
         return this;
     }
 
-    /** Sets whether to verify the server's certificate. Defaults to true. */
+    /**
+     * Sets whether to verify the server's certificate. By default, certificates are verified, except on PostgreSQL and MySQL. There, set
+     * this to true or use {@code sslmode=require}.
+     */
     public ClientBuilder tlsVerify(boolean tlsVerify) {
         this.tlsVerify = tlsVerify;
         return this;

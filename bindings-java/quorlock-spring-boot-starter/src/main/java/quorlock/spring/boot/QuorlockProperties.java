@@ -26,7 +26,8 @@ import quorlock.InvalidArgumentException;
  * @param caFile Certificates to trust for TLS, as a path, a classpath: or file: location, or PEM content. Defaults to the system's CAs.
  * @param clientCert Client certificate, as a path, a classpath: or file: location, or PEM content.
  * @param clientKey Client certificate's private key, as a path, a classpath: or file: location, or PEM content.
- * @param tlsVerify Whether to verify the server's certificate. Defaults to true.
+ * @param tlsVerify Whether to verify the server's certificate. By default, certificates are verified, except on PostgreSQL and MySQL.
+ *     There, set this to true or use sslmode=require.
  * @param username User to log in as. Defaults to the URL's.
  * @param password Password, without escaping.
  * @param passwordFile File with a password that rotates, as a path, or a classpath: or file: location.
