@@ -184,7 +184,7 @@ public final class Client implements AutoCloseable {
         return call("client.jobMetrics", Fields::string, Errors.copy(names)).start();
     }
 
-    /** Pings every server for at most 1 s, for use in a health check. An unreachable server is no error: its status has the cause. */
+    /** Pings every server for at most 1 s. An unreachable server is no error: its status has the cause. */
     public List<ServerStatus> ping() {
         return ping(null);
     }

@@ -73,7 +73,10 @@ public final class Lease implements AutoCloseable {
         return names;
     }
 
-    /** Returns the fencing token. It is below 2^53, and larger than that of every earlier lease on this name. */
+    /**
+     * Returns the fencing token. It is below 2^53, and larger than that of every earlier lease on this name. A reader gets the last
+     * writer's token.
+     */
     public long fence() {
         return fence;
     }
