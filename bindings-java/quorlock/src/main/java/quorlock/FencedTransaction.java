@@ -45,8 +45,8 @@ public final class FencedTransaction {
      *
      * <ul>
      *   <li><b>A check between the acquire and the claim is unprotected,</b> so make it inside the body.
-     *   <li>The lock's {@code waitTime} no longer bounds the next caller, who waits in its claim instead. So a wait of zero lets a double
-     *       click through.
+     *   <li>The lock's {@code waitTime} no longer bounds the next caller, who waits in its claim instead. The lock is free during the
+     *       transaction, so a duplicate request with a wait of zero is not rejected. It runs afterwards.
      *   <li>A retry must acquire the lock again.
      * </ul>
      *

@@ -92,7 +92,9 @@ public final class RunOnce extends LockOptions<RunOnce> {
         return new RunOnce(client, options, name, new Policy(policy.keep, policy.retryAfter, atLeastFor, policy.maxAttempts), within);
     }
 
-    /** Limits how often the job may start without completing. Further callers get {@link ServerRefusedException}. Defaults to no limit. */
+    /**
+     * Limits how many times the job may start without completing. Further callers get {@link ServerRefusedException}. Defaults to no limit.
+     */
     public RunOnce maxAttempts(int maxAttempts) {
         return new RunOnce(client, options, name, new Policy(policy.keep, policy.retryAfter, policy.atLeastFor, maxAttempts), within);
     }

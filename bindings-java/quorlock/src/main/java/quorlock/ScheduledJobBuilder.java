@@ -55,7 +55,7 @@ public final class ScheduledJobBuilder extends LockOptions<ScheduledJobBuilder> 
         return with(schedule, new Policy(word, policy.maxAttempts, policy.retryAfter));
     }
 
-    /** Limits how often one tick may start, on all machines together. Defaults to no limit. */
+    /** Limits how many times one tick may start, on all machines together. Defaults to no limit. */
     public ScheduledJobBuilder maxAttempts(int maxAttempts) {
         return with(schedule, new Policy(policy.overlap, maxAttempts, policy.retryAfter));
     }

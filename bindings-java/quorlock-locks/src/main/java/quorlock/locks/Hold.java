@@ -6,7 +6,7 @@ import org.jspecify.annotations.Nullable;
 import quorlock.Client;
 import quorlock.Lease;
 
-/** A lock that the current thread has acquired, and how often. The thread keeps the lease reachable until its last unlock. */
+/** A lock that the current thread has acquired, and how many times. The thread keeps the lease reachable until its last unlock. */
 final class Hold {
     /** A thread has a map only while it holds a lock, so an idle pooled thread keeps neither memory nor this class loader. */
     private static final ThreadLocal<@Nullable Map<Key, Hold>> OF_THREAD = new ThreadLocal<>();

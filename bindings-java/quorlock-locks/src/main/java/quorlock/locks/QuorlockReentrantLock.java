@@ -163,7 +163,7 @@ public class QuorlockReentrantLock implements Lock {
         return hold().lease;
     }
 
-    /** Returns how often this thread still has to unlock. A loss does not change that number; {@code lease().held()} reports it. */
+    /** Returns how many times this thread still has to unlock. A loss does not change that number; {@code lease().held()} reports it. */
     public final int getHoldCount() {
         Hold hold = Hold.find(key);
         return hold == null ? 0 : hold.count();

@@ -44,7 +44,7 @@ class PropertiesTest {
 
     @Test
     void thereIsNoDefaultServer() {
-        Contexts.assertFails(Contexts.PLAIN, "each machine would lock alone");
+        Contexts.assertFails(Contexts.PLAIN, "instances on different machines would not exclude each other");
         Contexts.assertFails(Contexts.PLAIN.withPropertyValues("spring.data.redis.port=6380"), "set quorlock.url");
         Contexts.assertFails(Contexts.PLAIN.withPropertyValues("quorlock.url=", "spring.data.redis.host=cache"), "must not be empty");
     }

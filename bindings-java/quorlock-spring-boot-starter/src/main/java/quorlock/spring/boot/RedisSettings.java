@@ -68,8 +68,8 @@ final class RedisSettings {
             return scheme + "+cluster://" + String.join(",", nodes);
         }
         String address = addressInUrl.or(this::hostAndPort).orElseThrow(() -> new InvalidArgumentException("no server for quorlock:"
-                + " set quorlock.url, or spring.data.redis.host. There is no default, because on localhost each machine would lock alone."
-                + " In tests, set quorlock.url=memory://test"));
+                + " set quorlock.url, or spring.data.redis.host. There is no default, because on localhost instances on different"
+                + " machines would not exclude each other. In tests, set quorlock.url=memory://test"));
         return scheme + "://" + address + "/" + database;
     }
 

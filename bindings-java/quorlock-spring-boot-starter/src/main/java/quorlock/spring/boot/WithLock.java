@@ -62,8 +62,8 @@ public @interface WithLock {
      *
      * <ul>
      *   <li><b>A check between the acquire and the claim is unprotected,</b> so make it inside the method.
-     *   <li>{@link #waitTime} no longer bounds the next caller, who waits in its claim for {@code quorlock.fence.wait-time} instead. So
-     *       {@code waitTime = "0"} lets a double click through.
+     *   <li>{@link #waitTime} no longer bounds the next caller, who waits in its claim for {@code quorlock.fence.wait-time} instead. The lock
+     *       is free during the transaction, so a duplicate request with {@code waitTime = "0"} is not rejected. It runs afterwards.
      *   <li>A retry must acquire the lock again, so retry the whole call from outside.
      * </ul>
      *
