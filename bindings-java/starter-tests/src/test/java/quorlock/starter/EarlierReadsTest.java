@@ -180,7 +180,7 @@ abstract class EarlierReadsTest extends SharedShopTest {
         Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).stops.get(0).city = "Rome"), "(stops)");
     }
 
-    /** docs/safety.md lists this case. Hibernate takes such a value as changed, and so writes all columns before a query. */
+    /** docs/reference/spring.md lists this case. Hibernate takes such a value as changed, and so writes all columns before a query. */
     @Test
     void onlyARefusalStopsTheAutomaticFlushOfAConvertedValueWithoutEquals() {
         BiConsumer<String, Consumer<Runnable>> sellTwo = (note, method) -> {

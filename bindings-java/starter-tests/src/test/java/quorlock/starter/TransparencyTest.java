@@ -132,14 +132,14 @@ abstract class TransparencyTest extends SharedShopTest {
             boolean hasEntities = db instanceof Library.Hibernate && shape != Shape.AROUND_BOTH;
             assertEquals(operation.result, result(shape, this::inTransaction, read), where + ", plain");
             assertEquals(hasEntities ? "refused" : operation.result, result(shape, refusing::fenced, read), where + ", refuse");
-            // docs/safety.md lists this exception. In the caller's transaction, MySQL's snapshot hides the new version.
+            // docs/reference/spring.md lists this exception. In the caller's transaction, MySQL's snapshot hides the new version.
             boolean isPaidTwice = hasEntities && operation.name.equals(EARLY_PAYMENT) && (!isMySql || shape == Shape.OPEN_IN_VIEW);
             assertEquals(isPaidTwice ? "committed: 1000 BASIC, 1000 GOLD, us" : operation.result, result(shape, refreshing::fenced, read),
                     where + ", refresh");
         }
     }
 
-    /** docs/safety.md lists this exception. */
+    /** docs/reference/spring.md lists this exception. */
     @Test
     void onlyARefreshSetsARowBackThatANativeQueryHasLockedOnMySql() {
         Supplier<Runnable> read = () -> {
@@ -150,7 +150,7 @@ abstract class TransparencyTest extends SharedShopTest {
         assertOnlyARefreshDiffers(read, 800, isMySql ? 900 : 800);
     }
 
-    /** docs/safety.md lists this exception. */
+    /** docs/reference/spring.md lists this exception. */
     @Test
     void onlyARefreshCompletesACollectionThatAFetchJoinHasFiltered() {
         Supplier<Runnable> read = () -> {
@@ -160,7 +160,7 @@ abstract class TransparencyTest extends SharedShopTest {
         assertOnlyARefreshDiffers(read, 900, 800);
     }
 
-    /** docs/safety.md lists this exception. */
+    /** docs/reference/spring.md lists this exception. */
     @Test
     void onlyARefreshSetsACollectionBackThatALockingQueryHasFetchedOnMySql() {
         Supplier<Runnable> read = () -> {
