@@ -144,7 +144,7 @@
         <module>testbed</module>
         <module>tests</module>
         <module>conformance</module>
-        <module>spring-boot-tests</module>
+        <module>adapter-tests</module>
         <module>starter-tests</module>
         <module>data-source-tests</module>
         <module>kotlin-tests</module>

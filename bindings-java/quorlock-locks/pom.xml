@@ -12,7 +12,7 @@
   <name>quorlock-locks</name>
   <description>A reentrant java.util.concurrent.locks.Lock on quorlock</description>
 
-  <!-- The tests are in spring-boot-tests. -->
+  <!-- The tests are in adapter-tests. -->
   <dependencies>
     <dependency>
       <groupId>quorlock</groupId>

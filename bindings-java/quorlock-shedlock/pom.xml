@@ -12,7 +12,7 @@
   <name>quorlock-shedlock</name>
   <description>ShedLock's LockProvider on quorlock</description>
 
-  <!-- The tests are in spring-boot-tests. -->
+  <!-- The tests are in adapter-tests. -->
   <dependencies>
     <dependency>
       <groupId>quorlock</groupId>

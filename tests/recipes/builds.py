@@ -131,7 +131,7 @@ def spring(*properties, cron="-"):
         # The page leaves out the imports. The Java tests have the same classes with them.
         sources = re.findall(r"(?m)^// (\w+\.java)$", text)
         for name in sources:
-            imports = (ROOT / "bindings-java/spring-boot-tests/src/test/java/example" / name).read_text().partition("\n@")[0]
+            imports = (ROOT / "bindings-java/adapter-tests/src/test/java/example" / name).read_text().partition("\n@")[0]
             (folder / name).write_text(imports + (folder / name).read_text())
         command = java("example.Web", "Web.java", "Store.java", *sources)(text, folder, start)
         server = ["--server.address=127.0.0.1", "--server.port=$PORT", "--server.tomcat.threads.max=40"]

@@ -14,7 +14,7 @@ import quorlock.testbed.Testbed;
 class ManualTest {
     @Test
     void theSpringReferenceShowsTheTestedApplicationWithoutItsImports() throws IOException {
-        Path example = Testbed.ROOT.resolve("bindings-java/spring-boot-tests/src/test/java/example");
+        Path example = Testbed.ROOT.resolve("bindings-java/adapter-tests/src/test/java/example");
         List<String> sources = new ArrayList<>();
         for (String file : List.of("Application.java", "Stock.java", "Orders.java", "Reports.java")) {
             String source = Files.readString(example.resolve(file));
