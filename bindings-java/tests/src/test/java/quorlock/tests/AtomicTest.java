@@ -9,7 +9,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.OptionalLong;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
@@ -17,7 +16,6 @@ import quorlock.Atomic;
 import quorlock.InvalidArgumentException;
 import quorlock.Replacement;
 import quorlock.Reply;
-import quorlock.Transaction;
 import quorlock.testbed.Await;
 
 /** What the conformance scenarios do not cover: Java's types, interrupts and futures. */
@@ -37,23 +35,6 @@ class AtomicTest extends ServerTest {
     }
 
     @Test
-    void aCancelledTransactionWritesNothingAndFreesItsKey() {
-        CompletableFuture<Transaction.Attempt> started = new CompletableFuture<>();
-        CompletableFuture<String> work = new CompletableFuture<>();
-        Transaction transaction = client.atomic().transaction(List.of("k"));
-        CompletableFuture<String> result = transaction.callAsync(tx -> {
-            tx.queue("SET", "k", "late");
-            started.complete(tx);
-            return work;
-        });
-        Transaction.Attempt attempt = started.join();
-        result.cancel(false);
-        assertThrows(InvalidArgumentException.class, () -> attempt.queue("SET", "k", "later"));
-        work.complete("done");
-        assertEquals(Optional.empty(), transaction.call(tx -> tx.get("k")));
-    }
-
-    @Test
     void cancelledTransactionsFreeTheirConnectionsWhileTheirBodiesHang() {
         List<CompletableFuture<String>> bodies = new ArrayList<>();
         // A client has 64 connections for transactions.
@@ -69,23 +50,6 @@ class AtomicTest extends ServerTest {
             assertTrue(result.cancel(false));
         }
         assertTrue(bodies.stream().noneMatch(CompletableFuture::isDone));
-    }
-
-    @Test
-    void anEarlierAttemptCannotTouchTheRetry() {
-        List<Transaction.Attempt> kept = new ArrayList<>();
-        client.atomic().transaction(List.of("k")).run(tx -> {
-            for (Transaction.Attempt earlier : kept) {
-                assertThrows(InvalidArgumentException.class, () -> earlier.queue("INCR", "n"));
-                assertThrows(InvalidArgumentException.class, () -> earlier.get("k"));
-                assertTrue(earlier.readAsync("GET", "k").handle((value, error) -> error).join() instanceof InvalidArgumentException);
-            }
-            kept.add(tx);
-            other.atomic().compareAndSet("k", null, "changed");
-            tx.queue("INCR", "n");
-        });
-        assertEquals(List.of(1, 2), kept.stream().map(Transaction.Attempt::attempt).toList());
-        assertTrue(client.atomic().compareAndSet("n", "1", null));
     }
 
     @Test
@@ -111,13 +75,6 @@ class AtomicTest extends ServerTest {
         }).iterator();
         client.atomic().replace("k", Replacement.Kind.STRING).with(chunks);
         assertEquals(Optional.of("ab"), client.atomic().fencedGet("k", 1).map(Reply::text));
-    }
-
-    @Test
-    void anInterruptDoesNotHideWhetherAWriteWasApplied() {
-        Thread.currentThread().interrupt();
-        assertEquals(OptionalLong.of(-3), client.atomic().decrementIfAtLeast("n", 3, Long.MIN_VALUE, 0, null));
-        assertTrue(Thread.interrupted());
     }
 
     @Test

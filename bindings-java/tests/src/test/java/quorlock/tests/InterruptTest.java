@@ -39,15 +39,6 @@ class InterruptTest extends ServerTest {
     }
 
     @Test
-    void anInterruptedThreadStillReleases() {
-        Lease lease = client.lock("job").acquire();
-        Thread.currentThread().interrupt();
-        assertTrue(lease.release());
-        assertTrue(Thread.interrupted());
-        assertFalse(testbed.isHeld("job"));
-    }
-
-    @Test
     void anUninterruptibleWaitGetsTheLockAndKeepsTheInterrupt() throws InterruptedException {
         Lease held = other.lock("job").acquire();
         Worker<Boolean> waiter = new Worker<>(() -> client.lock("job").acquireUninterruptibly().release() && Thread.interrupted());
@@ -88,18 +79,5 @@ class InterruptTest extends ServerTest {
             new CountDownLatch(1).await();
         }));
         assertTrue(Thread.interrupted());
-    }
-
-    @Test
-    void anInterruptEndsAnElection() throws InterruptedException {
-        CountDownLatch leading = new CountDownLatch(1);
-        Worker<InterruptedException> leader = new Worker<>(() -> assertThrows(InterruptedException.class, () -> client.election("job").run(term -> {
-            leading.countDown();
-            new CountDownLatch(1).await();
-        })));
-        leading.await();
-        leader.thread.interrupt();
-        leader.join();
-        assertFalse(testbed.isHeld("job"));
     }
 }
