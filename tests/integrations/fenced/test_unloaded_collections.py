@@ -134,10 +134,6 @@ async def open_engine(url, kind="list"):
         await engine.dispose()
 
 
-def programs(steps, longest):
-    return [each for length in range(longest + 1) for each in itertools.product(steps, repeat=length)]
-
-
 def assert_unnoticed(kind, start, all_steps, lease):
     async def result(engine, steps, lease, loads=False):
         async with AsyncSession(engine, expire_on_commit=False) as session:
@@ -158,15 +154,16 @@ def assert_unnoticed(kind, start, all_steps, lease):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("start", STARTS)
-def test_every_program_of_three_steps_keeps_its_result(start, leases):
-    assert_unnoticed("list", start, programs(STEPS, 3), leases[1])
+@pytest.mark.parametrize("first", STEPS)
+def test_every_program_of_three_steps_keeps_its_result(first, start, leases):
+    assert_unnoticed("list", start, [(first, *rest) for rest in itertools.product(STEPS, repeat=2)], leases[1])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("start", STARTS)
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_program_of_two_steps_keeps_its_result_with_backrefs_and_other_collections(kind, start, leases):
-    assert_unnoticed(kind, start, programs(STEPS + MORE_STEPS, 2), leases[1])
+    assert_unnoticed(kind, start, [each for length in range(3) for each in itertools.product(STEPS + MORE_STEPS, repeat=length)], leases[1])
 
 
 @pytest.mark.parametrize("start", STARTS)
