@@ -1,4 +1,5 @@
 """`replace` stores what its caller means, or refuses it."""
+# mypy: allow-untyped-defs, allow-untyped-calls
 
 import asyncio
 from array import array

@@ -1,4 +1,5 @@
 """A transaction's handle belongs to one attempt, and a loop does not drop its commands silently."""
+# mypy: allow-untyped-defs, allow-untyped-calls
 
 import asyncio
 
