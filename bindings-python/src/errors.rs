@@ -27,8 +27,9 @@ pub fn to_python(py: Python<'_>, error: Error) -> PyErr {
 }
 
 /// Returns the exception classes by name. They are cached in the interpreter's state, because finalizers may need them during shutdown,
-/// when imports no longer work.
-pub fn classes(py: Python<'_>) -> PyResult<Bound<'_, PyDict>> {
+/// when imports no longer work. `_errors.py` makes the first call.
+#[pyfunction]
+pub fn error_classes(py: Python<'_>) -> PyResult<Bound<'_, PyDict>> {
     #[allow(unsafe_code, reason = "there is no safe form")]
     // SAFETY: the interpreter is attached, so there is a current one, whose dictionary lives as long as it does.
     let state = unsafe {
@@ -51,7 +52,7 @@ fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     if error.kind() == ErrorKind::Cancelled {
         return Ok(PyErr::from_value(py.import("asyncio")?.getattr("CancelledError")?.call1((text,))?));
     }
-    let classes = classes(py)?;
+    let classes = error_classes(py)?;
     let class = classes.as_any().get_item(if error.deadlock() { "DeadlockError" } else { class(error.kind()) })?;
     let servers: Vec<_> = error.servers().iter().map(|s| (s.address.as_str(), s.cause.as_str())).collect();
     // Set the attributes instead of calling `__init__`, which is Python code. If the interpreter shuts down while a daemon thread runs

@@ -88,3 +88,25 @@ def test_the_command_does_not_import_the_python_api_until_it_is_used() -> None:
         print(Client.__name__)
     """
     assert output_of(code, "--version").endswith("0 set()\nClient")
+
+
+def test_errors_match_after_a_second_import(url: str) -> None:
+    """To find the module of `--cov=shop.orders`, coverage imports its package and then restores `sys.modules`."""
+    code = """
+        import pickle, sys
+        from unittest import mock
+        with mock.patch.dict(sys.modules):
+            import quorlock as first
+        import quorlock as second
+
+        with second.Client(sys.argv[1], server_timeout=5) as holder, holder.lock("a"):
+            for copy in (first, second):
+                with copy.Client(sys.argv[1], server_timeout=5) as client:
+                    try:
+                        client.acquire("a", wait=0)
+                    except copy.LockBusyError as error:
+                        print(type(pickle.loads(pickle.dumps(error))) is copy.LockBusyError)
+                    print(client.locked("a", wait=0, busy="skip")(lambda: "ran")())
+        print(first is second)
+    """
+    assert output_of(code, url).split() == ["True", "None", "True", "None", "False"]

@@ -2,6 +2,8 @@
 
 from typing import Any, ClassVar, Literal
 
+from ._quorlock import error_classes
+
 
 class QuorlockError(Exception):
     """The base class of all quorlock errors. Messages never contain passwords or owner tokens."""
@@ -145,3 +147,7 @@ def excerpt(value: object) -> str:
     text = repr(value)
     line = text[:200].partition("\n")[0]
     return text if line == text else f"{line}…"
+
+
+# This module runs again if a tool such as coverage restores `sys.modules`. The native module keeps raising the first classes, so use those.
+globals().update({name: value for name, value in error_classes().items() if isinstance(value, type)})
