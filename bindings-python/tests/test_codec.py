@@ -63,3 +63,10 @@ def test_workers_with_and_without_the_codec_share_results(client: Client) -> Non
 def test_an_unknown_codec_is_rejected(client: Any) -> None:
     with pytest.raises(InvalidArgumentError, match="codec = 'pickle'"):
         client.run_once(lambda: "job", keep=60, codec="pickle")
+
+
+def test_without_a_codec_json_is_stored_in_the_same_form(client: Client, bed: Bed) -> None:
+    value = ["한" * 12_000, "\ud800"]  # 36 KB, but 72 KB with escapes
+    job = client.run_once("job", keep=60)
+    assert job.run(lambda lease: value) == value and job.result() == JobResult(value)
+    assert bed.cmd(0, "GET", "lock:{job}:result").endswith('한","\\ud800"]')

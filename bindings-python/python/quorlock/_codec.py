@@ -12,11 +12,15 @@ def check_codec(codec: object) -> None:
         raise InvalidArgumentError(f"codec = {excerpt(codec)}: must be 'json' or None")
 
 
+def to_json(value: Any) -> bytes:
+    # Python's escape for a lone surrogate is also JSON's.
+    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
+
+
 def encode(name: str, value: Any) -> bytes | ResultNotStoredError:
     """Return `value` as JSON, or the error to raise once the job is recorded as done."""
     try:
-        # Python's escape for a lone surrogate is also JSON's.
-        text = json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
+        text = to_json(value)
         if len(text) <= MAX_RESULT_BYTES:
             return text
         cause = f"its JSON has {len(text)} bytes, and the limit is {MAX_RESULT_BYTES}"
