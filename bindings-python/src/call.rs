@@ -123,7 +123,7 @@ impl Call {
         outcome.unwrap_or_else(|_panic| Ok(Err(bridge::panic_error())))?.unwrap_or_else(failed)(py)
     }
 
-    /// Starts the call. The event loop that owns `queue` settles `future` with its result.
+    /// Starts the call. The event loop that owns `queue` settles `future` with its error, or with a list of its one result.
     fn start(&self, py: Python<'_>, queue: &Queue, future: Bound<'_, PyAny>) -> PyResult<()> {
         let work = self.take_work(py)?;
         let ticket = queue.submit(future.unbind(), |reply| {

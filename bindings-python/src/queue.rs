@@ -13,6 +13,7 @@ use crate::mailbox::Mailbox;
 use pyo3::exceptions::PyNotImplementedError;
 use pyo3::intern;
 use pyo3::prelude::*;
+use pyo3::types::PyList;
 use quorlock::bridge::{Completions, EventLoop, Here, Task};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -116,7 +117,8 @@ impl Queue {
                 continue;
             }
             match completion(py) {
-                Ok(value) => future.call_method1(intern!(py, "set_result"), (value,))?,
+                // The receiver empties this list, because a traceback may keep the future alive, and the value may be a lease.
+                Ok(value) => future.call_method1(intern!(py, "set_result"), (PyList::new(py, [value])?,))?,
                 Err(error) => future.call_method1(intern!(py, "set_exception"), (error,))?,
             };
         }

@@ -69,8 +69,8 @@ class Answer:
     def done(self) -> bool:
         return bool(self._answers or self._errors)
 
-    def set_result(self, value: Any) -> None:
-        self._answers.append(value)
+    def set_result(self, values: list[Any]) -> None:
+        self._answers = values
         self._tell()
 
     def set_exception(self, error: BaseException) -> None:

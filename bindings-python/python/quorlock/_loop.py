@@ -24,14 +24,15 @@ async def run(call: Call[T]) -> T:
     except RuntimeError as error:
         hint = "quorlock's async classes need asyncio; under trio, use the blocking Client with trio.to_thread.run_sync"
         raise RuntimeError(f"{error}: {hint}") from None
-    future: asyncio.Future[T] = loop.create_future()
+    future: asyncio.Future[list[T]] = loop.create_future()
     call.start(queue_of(loop), future)
     try:
-        return await future
+        return (await future).pop()
     except asyncio.CancelledError:
         call.cancel()
         # It may hold a lease by now. Freeing that releases it, which must not wait for the end of the traceback.
-        del future
+        if future.done() and not future.cancelled() and future.exception() is None:
+            future.result().clear()
         raise
 
 

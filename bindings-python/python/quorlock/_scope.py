@@ -38,7 +38,7 @@ class Scope:
     def done(self) -> bool:
         return self._left
 
-    def set_result(self, _reason: str) -> None:
+    def set_result(self, _reason: list[str]) -> None:
         self._task.get_loop().call_soon(self._on_lost)
 
     @property
