@@ -6,7 +6,7 @@
 use crate::errors;
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyBytes, PyDelta, PyFloat, PyInt, PyList, PyString};
+use pyo3::types::{PyBool, PyBytes, PyDelta, PyFloat, PyInt, PyIterator, PyList, PyString};
 use quorlock::limits::{MAX_ARGUMENTS, MAX_URLS};
 use quorlock::{Error, LockOptions, Unit, Wait};
 use std::time::Duration;
@@ -159,6 +159,12 @@ fn url<'py>(value: &Bound<'py, PyAny>) -> Bound<'py, PyAny> {
     text.unwrap_or_else(|_| value.clone())
 }
 
+/// Iterates over a collection. An asyncio future is refused, because a finished one would pass for an empty collection.
+fn items<'py>(parameter: &str, value: &Bound<'py, PyAny>, expected: &str) -> PyResult<Bound<'py, PyIterator>> {
+    let is_future = value.get_type().hasattr(intern!(value.py(), "add_done_callback"))?;
+    value.try_iter().ok().filter(|_| !is_future).ok_or_else(|| invalid_type(parameter, value, expected))
+}
+
 /// One URL or an iterable of URLs. Each is a str or a URL object.
 pub fn urls(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
     let expected = "a URL (a str) or a list of URLs";
@@ -166,7 +172,7 @@ pub fn urls(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
     if one.is_instance_of::<PyString>() {
         return Ok(vec![secret("urls", &one, expected)?]);
     }
-    let urls = value.try_iter().map_err(|_| invalid_type("urls", value, expected))?;
+    let urls = items("urls", value, expected)?;
     urls.take(MAX_URLS + 1)
         .enumerate()
         .map(|(i, each)| secret(&format!("urls[{i}]"), &url(&each?), "a URL (a str)"))
@@ -178,7 +184,7 @@ pub fn texts(parameter: &str, value: &Bound<'_, PyAny>, max: usize) -> PyResult<
     if value.is_instance_of::<PyString>() {
         return Ok(vec![text(parameter, value)?]);
     }
-    let texts = value.try_iter().map_err(|_| invalid_type(parameter, value, "a str or a list of str"))?;
+    let texts = items(parameter, value, "a str or a list of str")?;
     texts.take(max + 1).map(|each| text(parameter, &each?)).collect()
 }
 
@@ -234,7 +240,7 @@ pub fn command_arguments(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<
     if value.is_instance_of::<PyString>() || value.is_instance_of::<PyBytes>() {
         return Err(invalid_type(parameter, value, expected));
     }
-    let words = value.try_iter().map_err(|_| invalid_type(parameter, value, expected))?;
+    let words = items(parameter, value, expected)?;
     words.take(MAX_ARGUMENTS + 1).map(|each| command_argument(parameter, &each?)).collect()
 }
 
