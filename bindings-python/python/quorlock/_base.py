@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, NoReturn, Pro
 from . import _events, _habits, _quorlock
 from ._blocks import Block, context_leases
 from ._blocks._exits import Exit, OpenBlocks
+from ._blocks._interrupts import caller_of
 from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
 from ._info import Histogram, RateLimitStats, ServerStats, Stats
@@ -283,7 +284,7 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
         """End one of several blocks. Call it directly from `__exit__` or `__aexit__`."""
         if not self._leases:
             raise RuntimeError(f"{self!r} was not entered")
-        return self._leases.end(sys._getframe(1).f_back, owner)
+        return self._leases.end(caller_of(sys._getframe(1)), owner)
 
 
 SEMAPHORE = """A semaphore, from `Client.semaphore`. Threads and tasks can share it.

@@ -6,6 +6,7 @@ from typing import Generic, Literal, TypeVar
 
 from . import _quorlock
 from ._base import BaseLease, Duration
+from ._blocks._interrupts import signal_safe
 from ._errors import ConflictError, InvalidArgumentError, QuorlockError, excerpt
 from ._sql._adapters import IN_TRANSACTION, Adapter, Executor, complete, error_code, noting_failed_rollback, refuse
 from ._sql._commit import SqlBlock, report
@@ -123,12 +124,14 @@ class FencedTransaction(Generic[_Db]):
     def __enter__(self) -> _Db:
         return complete(self._enter(is_async=False))
 
+    @signal_safe
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         complete(self.__aexit__(kind, error, traceback))
 
     async def __aenter__(self) -> _Db:
         return await self._enter(is_async=True)
 
+    @signal_safe
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         try:
             await self._adapter.call(self._block.end(error))

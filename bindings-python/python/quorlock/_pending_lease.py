@@ -7,6 +7,7 @@ from types import CoroutineType, FunctionType, MethodType, TracebackType
 from typing import TYPE_CHECKING, Any, overload
 
 from ._async_lock import AsyncLease
+from ._blocks._interrupts import signal_safe
 from ._hosts._lazy_asyncio import asyncio
 
 
@@ -41,6 +42,7 @@ class PendingLease(Coroutine[Any, Any, AsyncLease]):
         self._lease = await self._coroutine
         return self._lease._enter(sys._getframe(1), asyncio.current_task())
 
+    @signal_safe
     async def __aexit__(self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None) -> None:
         await self._lease.__aexit__(exc_type, exc, traceback)
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from os import PathLike
 from types import EllipsisType, GenericAlias
-from typing import Any, ClassVar, Generic, Literal, TypeAlias, TypeVar, final
+from typing import Any, ClassVar, Generic, Literal, Self, TypeAlias, TypeVar, final
 
 from ._atomic import Keys, Reply, Value, Word
 from ._base import Duration, LockOptions, Notified, Settled, UrlObject
@@ -36,6 +36,7 @@ __all__ = [
     "Client",
     "CredentialsRequest",
     "Election",
+    "Exit",
     "FenceGate",
     "JobRun",
     "LeaderWatch",
@@ -366,6 +367,12 @@ class MemoryServer:
     def clock_forward(self, by: Duration) -> None: ...
     def clock_back(self, by: Duration) -> None: ...
     def reset(self) -> None: ...
+
+class Exit:
+    def __new__(cls, normal: Callable[..., Any], interrupted: Callable[..., Any]) -> Self: ...
+    def __get__(self, instance: object, owner: type | None = None, /) -> Callable[..., Any]: ...
+    @property
+    def function(self) -> Callable[..., Any]: ...
 
 @final
 class FenceGate:

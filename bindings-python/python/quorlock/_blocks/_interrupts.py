@@ -1,0 +1,40 @@
+"""Ends a block although a signal handler raises just before its exit.
+
+Python runs handlers at calls, but not after an operator such as NumPy's `a @ b`. If that ends a block, the handler raises on entering
+`__exit__`, before any `try` there applies. So native code runs the handlers first, and their exception counts as the block's own.
+"""
+
+import functools
+import inspect
+from collections.abc import Callable
+from types import FrameType
+from typing import Any, TypeVar, cast
+
+from .. import _quorlock
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+
+class _Exit(_quorlock.Exit):
+    # Python evaluates this attribute at each call, and then calls its value.
+    __call__: Any = _quorlock.Exit.function
+
+
+def signal_safe(method: F) -> F:
+    """Decorate an `__exit__` or `__aexit__` that never suppresses an exception."""
+
+    def interrupted(interrupt: BaseException, manager: object, /, *_: object, **__: object) -> None:
+        method(manager, type(interrupt), interrupt, interrupt.__traceback__)
+        raise interrupt
+
+    async def interrupted_async(interrupt: BaseException, manager: object, /, *_: object, **__: object) -> None:
+        await method(manager, type(interrupt), interrupt, interrupt.__traceback__)
+        raise interrupt
+
+    return cast(F, functools.update_wrapper(_Exit(method, interrupted_async if inspect.iscoroutinefunction(method) else interrupted), method))
+
+
+def caller_of(frame: FrameType) -> FrameType | None:
+    """Return the frame that has called a decorated method, given the method's own."""
+    caller = frame.f_back
+    return caller.f_back if caller is not None and caller.f_globals is globals() else caller

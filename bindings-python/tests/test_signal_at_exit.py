@@ -1,0 +1,116 @@
+"""A signal handler raises while a block's last statement runs an operator in C. Python delivers that on entering `__exit__`."""
+# mypy: ignore-errors
+
+import _thread
+import asyncio
+import contextlib
+import functools
+import inspect
+import signal
+import sqlite3
+
+import pytest
+
+from quorlock import AsyncClient, ClosedError, Lock, sql
+
+
+class TimeLimit(BaseException):
+    pass
+
+
+class Signal:
+    """`-Signal()` is an operator during which the signal arrives. It runs no Python code."""
+
+    __neg__ = staticmethod(functools.partial(_thread.interrupt_main, signal.SIGUSR1))
+
+
+@pytest.fixture(autouse=True)
+def handler():
+    def expire(*_):
+        raise TimeLimit
+
+    previous = signal.signal(signal.SIGUSR1, expire)
+    yield
+    signal.signal(signal.SIGUSR1, previous)
+
+
+def block(manager):
+    with pytest.raises(TimeLimit) as caught, manager:
+        _ = -Signal()
+    return caught.value
+
+
+async def async_block(manager):
+    with pytest.raises(TimeLimit) as caught:
+        async with manager:
+            _ = -Signal()
+    return caught.value
+
+
+MANAGERS = {
+    "lock": lambda client: client.lock("a"),
+    "semaphore": lambda client: client.semaphore("a", 1),
+    "lease": lambda client: client.acquire("a"),
+    "campaign": lambda client: client.election("a").campaign(),
+}
+
+
+@pytest.mark.parametrize("kind", MANAGERS)
+def test_the_lock_is_released(client, kind):
+    _kept = block(manager := MANAGERS[kind](client)), manager
+    assert client.names() == []
+
+
+@pytest.mark.parametrize("kind", MANAGERS)
+def test_the_lock_is_released_under_asyncio(url, kind):
+    async def main():
+        async with AsyncClient(url, server_timeout=5) as client:
+            manager = MANAGERS[kind](client)
+            _kept = await async_block(await manager if kind == "lease" else manager)
+            assert await client.names() == []
+
+    asyncio.run(main())
+
+
+def test_a_shared_lock_object_releases_only_that_blocks_lease(client, url, caplog):
+    permits = client.semaphore("a", 2)
+    with permits as outer:
+        _kept = block(permits)
+        assert outer.held and permits.available() == 1
+
+    async def main():
+        async with AsyncClient(url, server_timeout=5) as client:
+            permits = client.semaphore("a", 2)
+            async with permits as outer:
+                _kept = await async_block(permits)
+                assert outer.held and await permits.available() == 1
+
+    asyncio.run(main())
+    assert "cannot tell" not in caplog.text
+
+
+def test_a_loss_does_not_replace_the_signals_exception(client):
+    lease = client.acquire("a")
+    client.break_lock("a")
+    assert block(lease).__notes__[0].startswith("LockLostError")
+
+
+def test_a_client_is_closed(client):
+    block(client)
+    with pytest.raises(ClosedError):
+        client.acquire("a")
+
+
+def test_a_fenced_transaction_is_rolled_back(client):
+    with contextlib.closing(sqlite3.connect(":memory:")) as db, client.lock("a") as lease:
+        sql.create_fence_table(db)
+        block(transaction := sql.fenced_transaction(db, lease))
+        assert transaction.outcome == "rolled back" and not db.in_transaction
+
+
+def test_exit_still_works_as_a_method(client):
+    lock = client.lock("a")
+    assert list(inspect.signature(lock.__exit__).parameters) == ["exc_type", "exc", "traceback"]
+    lease = lock.__enter__()
+    Lock.__exit__(lock, exc_type=None, exc=None, traceback=None)
+    assert not lease.held
