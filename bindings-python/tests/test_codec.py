@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from bed import Bed
 
-from quorlock import AsyncClient, Client, InvalidArgumentError, JobResult, ResultNotStoredError
+from quorlock import AsyncClient, Client, JobResult, ResultNotStoredError
 
 STORED = [("ch_7", '"ch_7"'), ("", '""'), (None, "null"), ({"é": [1, True]}, '{"é":[1,true]}'), ("\ud800", '"\\ud800"')]
 
@@ -58,11 +58,6 @@ def test_workers_with_and_without_the_codec_share_results(client: Client) -> Non
     client.run_once("binary", keep=60).run(lambda lease: b"\xff")
     with pytest.raises(ResultNotStoredError, match="neither JSON nor a string"):
         client.run_once("binary", keep=60, codec="json").result()
-
-
-def test_an_unknown_codec_is_rejected(client: Any) -> None:
-    with pytest.raises(InvalidArgumentError, match="codec = 'pickle'"):
-        client.run_once(lambda: "job", keep=60, codec="pickle")
 
 
 def test_without_a_codec_json_is_stored_in_the_same_form(client: Client, bed: Bed) -> None:

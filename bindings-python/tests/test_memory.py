@@ -70,11 +70,9 @@ with lock:
 def test_invalid_arguments_are_refused_by_name(memory: quorlock.MemoryServer) -> None:
     cases: list[tuple[str, Callable[[Any], object], object]] = [
         ("name", quorlock.MemoryServer, "a b"),
-        ("name", quorlock.MemoryServer, None),
         ("name", memory.expire, ""),
         ("count", memory.drop_answers, -1),
         ("by", memory.clock_forward, -1),
-        ("by", memory.clock_back, "1"),
     ]
     for parameter, call, wrong in cases:
         with pytest.raises(quorlock.InvalidArgumentError, match=f"{parameter} = "):

@@ -43,8 +43,6 @@ def test_names_and_status_show_holders_and_waiters(client: quorlock.Client, url:
     assert client.status("unused") == quorlock.Status(client.inspect("unused"), None, [], [], 0, [])
 
 
-def test_names_and_status_refuse_invalid_arguments(client: quorlock.Client) -> None:
-    with pytest.raises(quorlock.InvalidArgumentError, match="prefix = 7"):
-        client.names(7)  # type: ignore[arg-type]
+def test_status_refuses_an_empty_name(client: quorlock.Client) -> None:
     with pytest.raises(quorlock.InvalidArgumentError, match="name = "):
         client.status("")

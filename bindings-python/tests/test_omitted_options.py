@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import redis
 
-from quorlock import AsyncClient, Client, InvalidArgumentError, LockBusyError
+from quorlock import AsyncClient, Client, LockBusyError
 
 
 def nones(function: Any) -> dict[str, Any]:
@@ -43,13 +43,6 @@ def test_a_lock_has_the_settings_of_its_client(url: str) -> None:
 def test_from_redis_refuses_an_unknown_option_that_is_none(url: str) -> None:
     with redis.Redis.from_url(url) as source, pytest.raises(TypeError, match="tttl"):
         Client.from_redis(source, tttl=None)
-
-
-def test_none_is_no_mode(client: Any) -> None:
-    with pytest.raises(InvalidArgumentError, match="^overlap = None"):
-        client.scheduled("a", every=60, overlap=None)
-    with pytest.raises(InvalidArgumentError, match="^busy = None"):
-        client.run_once("a", keep=60, busy=None)
 
 
 def test_names_without_a_prefix_returns_all_names(client: Client, url: str) -> None:

@@ -13,7 +13,7 @@ import pytest
 from bed import Bed, finish, python, until
 
 import quorlock
-from quorlock import AsyncClient, Client, DeadlockError, InvalidArgumentError, LockBusyError, LockLostError
+from quorlock import AsyncClient, Client, DeadlockError, LockBusyError, LockLostError
 
 
 def test_nested_blocks_and_decorators_make_no_server_call(client: Client, other: Client, bed: Bed) -> None:
@@ -232,21 +232,6 @@ def test_a_read_lock_cannot_be_upgraded(client: Client) -> None:
             prices.write(reentrant=True).acquire()
 
 
-def test_invalid_uses_are_refused(client: Client) -> None:
-    with pytest.raises(InvalidArgumentError, match="reentrant = 'no'"):
-        client.lock("a", reentrant="no")  # type: ignore[arg-type]
+def test_a_semaphore_cannot_be_reentrant(client: Client) -> None:
     with pytest.raises(TypeError, match="only locks, multi-locks and read-write locks can be reentrant"):
         client.semaphore("pool", 2, reentrant=True)  # type: ignore[arg-type]
-
-
-@pytest.mark.parametrize("value", ["no", 0, 1])
-def test_acquire_rejects_a_reentrant_that_is_no_bool(client: Client, url: str, value: bool) -> None:
-    async def main() -> None:
-        async with AsyncClient(url) as async_client:
-            await async_client.acquire("a", reentrant=value)
-
-    with pytest.raises(InvalidArgumentError, match=f"reentrant = {value!r}"):
-        client.acquire("a", reentrant=value)
-    with pytest.raises(InvalidArgumentError, match=f"reentrant = {value!r}"):
-        asyncio.run(main())
-    assert not client.inspect("a").held

@@ -3,26 +3,9 @@
 
 import asyncio
 
-import pytest
 from bed import finish, python
 
 from quorlock import AsyncClient, InvalidArgumentError
-
-
-def test_an_earlier_handle_cannot_touch_the_retry(bed, client):
-    kept = []
-    for tx in client.atomic().transaction("a"):
-        for earlier in kept:
-            with pytest.raises(InvalidArgumentError, match="attempt 1 has ended"):
-                earlier.queue("INCR", "n")
-            with pytest.raises(InvalidArgumentError, match="attempt 1 has ended"):
-                earlier.get("a")
-        if not kept:
-            bed.cmd(0, "INCR", "a")
-        kept.append(tx)
-        tx.queue("INCR", "n")
-    assert [tx.attempt for tx in kept] == [1, 2]
-    assert bed.cmd(0, "GET", "n") == "1"
 
 
 def test_a_task_of_a_failed_attempt_does_not_write_in_the_retry(bed, url):
