@@ -128,6 +128,11 @@ RESULTS = {
 }
 
 
+@pytest.fixture
+def server_timeout():
+    return 10
+
+
 @pytest.mark.parametrize("kind", RESULTS)
 def test_a_result_that_json_lacks_is_never_stored_as_empty(client, caplog, kind):
     for i, value in enumerate([RESULTS[kind], {"nested": [RESULTS[kind]]}]):

@@ -24,6 +24,11 @@ class Signal:
     __neg__ = staticmethod(functools.partial(_thread.interrupt_main, signal.SIGUSR1))
 
 
+@pytest.fixture
+def server_timeout():
+    return 10
+
+
 @pytest.fixture(autouse=True)
 def handler():
     def expire(*_):
@@ -64,7 +69,7 @@ def test_the_lock_is_released(client, kind):
 @pytest.mark.parametrize("kind", MANAGERS)
 def test_the_lock_is_released_under_asyncio(url, kind):
     async def main():
-        async with AsyncClient(url, server_timeout=5) as client:
+        async with AsyncClient(url, server_timeout=10) as client:
             manager = MANAGERS[kind](client)
             _kept = await async_block(await manager if kind == "lease" else manager)
             assert await client.names() == []
@@ -79,7 +84,7 @@ def test_a_shared_lock_object_releases_only_that_blocks_lease(client, url, caplo
         assert outer.held and permits.available() == 1
 
     async def main():
-        async with AsyncClient(url, server_timeout=5) as client:
+        async with AsyncClient(url, server_timeout=10) as client:
             permits = client.semaphore("a", 2)
             async with permits as outer:
                 _kept = await async_block(permits)
