@@ -9,6 +9,7 @@ import contextlib
 import functools
 import gc
 import itertools
+import re
 import signal
 import socket
 import sys
@@ -204,7 +205,7 @@ WAYS = {
     "blocking-request": ("blocking", None, functools.partial(interrupt_at_request, "request")),
     "blocking-reply": ("blocking", None, functools.partial(interrupt_at_request, "reply")),
 }
-QUICK = ("pure_futures-delivered", "blocking-result")
+QUICK = re.compile(r"pure_futures-delivered-.*|blocking-result-(lock|run_once|transaction_.*|close)")
 
 
 @pytest.fixture(scope="module")
@@ -220,8 +221,15 @@ def no_collector():
     gc.enable()
 
 
-@pytest.mark.parametrize("name", [name for name, operation in FORMS["asyncio"].items() if not operation.local])
-@pytest.mark.parametrize("way", [way if way in QUICK else pytest.param(way, marks=pytest.mark.slow) for way in WAYS])
+@pytest.mark.parametrize(
+    ("way", "name"),
+    [
+        pytest.param(way, name, marks=() if QUICK.fullmatch(f"{way}-{name}") else pytest.mark.slow)
+        for way in WAYS
+        for name, operation in FORMS["asyncio"].items()
+        if not operation.local
+    ],
+)
 def test_a_cancelled_operation_leaves_nothing_behind(request, server, way, name):
     form, loop, strike = WAYS[way]
     with contextlib.closing(Proxy(server)) as proxy, asyncio.Runner(loop_factory=loop) as runner:
