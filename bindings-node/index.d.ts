@@ -1286,7 +1286,7 @@ export interface Decision {
 /**
  * A rate limit, from {@link Client.rateLimit}. A decision uses the server's clock and costs at most one command per server.
  *
- * On a quorum, a majority decides. Tokens that only a minority counted are lost, so the limit usually errs on the strict side.
+ * On a quorum, a majority decides. More than the limit can pass there, so keep a limit that must never be exceeded on one server.
  */
 export class RateLimit {
   private constructor()

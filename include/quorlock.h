@@ -2361,8 +2361,8 @@ quorlock_status quorlock_rate_limit_plus(const struct quorlock_rate_limit *rate_
  * Takes `n` tokens if they are all available, without waiting. Taking 0 is always allowed. QUORLOCK_OK means only that there
  * is a `decision`, so check its `allowed`.
  *
- * It costs one command per server, or none if the batch has tokens left. On a quorum, a majority decides. Tokens that only a
- * minority counted are lost, so the limit usually errs on the strict side.
+ * It costs one command per server, or none if the batch has tokens left. On a quorum, a majority decides. More than the limit
+ * can pass there, so keep a limit that must never be exceeded on one server.
  *
  * Returns QUORLOCK_INVALID if `n` is more than the limit can ever hold. After QUORLOCK_UNAVAILABLE, the tokens may have been
  * used anyway. Other errors are QUORLOCK_REFUSED and QUORLOCK_CLOSED.

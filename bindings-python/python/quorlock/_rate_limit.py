@@ -40,8 +40,8 @@ class BaseRateLimit(Named[_quorlock.RateLimit]):
     """A rate limit shared by all processes that use its name. Threads and tasks can share it.
 
     Each client decides by the limit that it passes, so all clients should pass the same one. Time is measured by the
-    server's clock, and an idle limit leaves no key. On a quorum, a majority decides. Tokens that only a minority
-    counted are lost, so the limit usually errs on the strict side.
+    server's clock, and an idle limit leaves no key. On a quorum, a majority decides. More than the limit can pass
+    there, so keep a limit that must never be exceeded on one server.
     """
 
     __slots__ = ()

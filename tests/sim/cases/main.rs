@@ -27,6 +27,7 @@ mod lock_delay;
 mod quorum;
 mod races;
 mod rate_limits;
+mod rate_overload;
 mod restarts;
 mod slow_links;
 mod support;

@@ -4,6 +4,7 @@ use super::accounts::Account;
 use super::rate::{Rate, check_tokens};
 use crate::backend::capability::Capability;
 use crate::backend::keys;
+use crate::backend::rate_limiter::Limit;
 use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
 use std::fmt;
@@ -34,6 +35,18 @@ pub(super) struct Part {
     pub weight: u64,
     /// What this handle and its clones have taken, if the limit is strict.
     pub account: Arc<Account>,
+}
+
+/// Describes the parts to a backend.
+pub(super) fn limits(parts: &[Part]) -> Vec<Limit<'_>> {
+    let limits = parts.iter().map(|Part { key, rate, strict, weight, .. }| Limit {
+        key,
+        tokens: rate.limit,
+        per: rate.per,
+        burst: (!strict).then(|| rate.capacity()),
+        weight: *weight,
+    });
+    limits.collect()
 }
 
 impl ClientHandle {

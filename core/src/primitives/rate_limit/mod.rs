@@ -6,6 +6,7 @@
 mod accounts;
 mod batch;
 mod combined;
+mod correction;
 mod forecast;
 mod gate;
 mod handle;

@@ -16,8 +16,8 @@ impl RateLimit {
     /// Takes `n` tokens if they are available, without waiting. A request for 0 tokens is always allowed.
     ///
     /// This sends one command per server, or none if a [batch](Rate::batch) covers it. On a quorum, the majority
-    /// decides, and tokens taken on a minority are lost. Clients that reach different majorities can together get more
-    /// than the limit, but less than twice as much.
+    /// decides, and outvoted servers are corrected in the background. More than the limit can pass there, so keep a
+    /// limit that must never be exceeded on one server.
     ///
     /// # Errors
     /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond. The tokens may have

@@ -129,10 +129,13 @@ local function window_available(window)
   return math.max(0, window.limit - window.used)
 end
 
+-- When tokens expire that are used at the time `at`.
+local function window_expiry(window, at) return math.ceil((now_us() + at + window.period) / window.slot) * window.slot - now_us() end
+
 -- Takes n tokens for use at the time `at`. Returns their position, which is their expiry time.
 local function window_take(window, n, at)
   local groups, i = window.groups, #window.groups
-  local expiry = math.ceil((now_us() + at + window.period) / window.slot) * window.slot - now_us()
+  local expiry = window_expiry(window, at)
   while i > 0 and groups[i].expiry > expiry do i = i - 1 end
   if i > 0 and groups[i].expiry == expiry then
     groups[i].count = groups[i].count + n
