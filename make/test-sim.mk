@@ -11,6 +11,8 @@ FIRST_SCHEDULED_SEED := 2000000000
 FIRST_CLOSING_SEEDS := 800000000 2800000000
 # In those from here on, connections are reset many times in a row.
 FIRST_RECONNECT_SEED := 900000000
+# In those from here on, a rate limit on a quorum is overloaded.
+FIRST_FLOOD_SEED := 600000000
 # In those from here on, the locks are in a database. The range repeats among the seeds of both kinds of job.
 FIRST_DATABASE_SEED := 700000000
 FIRST_DATABASE_JOB_SEEDS := 1700000000 2700000000
@@ -32,6 +34,7 @@ test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS o
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_SCHEDULED_SEED) 60
 	for first in $(FIRST_CLOSING_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 60 || exit; done
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_RECONNECT_SEED) 20
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_FLOOD_SEED) 40
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_DATABASE_SEED) 150
 	for first in $(FIRST_DATABASE_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 20 || exit; done
 

@@ -2,7 +2,7 @@
 
 use crate::clock::{SECOND, Us};
 use crate::faults::Kind;
-use crate::plan::{PERMITS, Plan, RATE, pick, seeded_rng};
+use crate::plan::{FLOOD_SEEDS, PERMITS, Plan, RATE, pick, seeded_rng};
 
 /// The options that all clients of a seed share.
 #[derive(Debug, Clone, Copy)]
@@ -27,6 +27,8 @@ pub enum RateUse {
     GiveBack,
     /// Waits without a timeout, most of which are cancelled.
     Overload,
+    /// Calls of `take` at random times, at this multiple of the limit.
+    Flood(i64),
 }
 
 /// The options of one client.
@@ -52,8 +54,10 @@ impl SharedConfig {
         use RateUse::*;
         let (rng, ttl) = (&mut seeded_rng(plan.seed, "common options", 0), plan.ttl);
         let rate_use = pick(rng, &[Plain, Plain, Batch, Combined, GiveBack, Overload]);
+        let floods = FLOOD_SEEDS.contains(&plan.seed);
+        let rate_use = if floods { Flood(pick(rng, &[4, 50])) } else { rate_use };
         SharedConfig {
-            clients_differ: rng.bool(),
+            clients_differ: rng.bool() && !floods,
             keep: pick(rng, &[ttl / 2, ttl / 2, 4 * ttl]),
             at_least_for: pick(rng, &[0, 0, ttl / 4, ttl]),
             max_attempts: pick(rng, &[None, None, Some(1), Some(2)]),

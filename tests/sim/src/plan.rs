@@ -51,6 +51,8 @@ const RECONNECT_SEEDS: std::ops::Range<u64> = 900_000_000..FIRST_JOB_SEED;
 const CLOSING_SEEDS: std::ops::Range<u64> = 800_000_000..900_000_000;
 /// In these seeds, the locks are in a database. The range repeats among the seeds of both kinds of job.
 const DATABASE_SEEDS: std::ops::Range<u64> = 700_000_000..800_000_000;
+/// In these seeds, a rate limit on a quorum gets far more calls than it allows.
+pub const FLOOD_SEEDS: std::ops::Range<u64> = 600_000_000..700_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -140,6 +142,7 @@ impl Plan {
             scripted: false,
         };
         let plan = if DATABASE_SEEDS.contains(&(seed % FIRST_JOB_SEED)) { plan.without_redis() } else { plan };
+        let plan = if FLOOD_SEEDS.contains(&seed) { plan.flooded() } else { plan };
         // Each job is a process.
         let plan = if workload == JobLock { Plan { processes: plan.processes + 2, workers: 1, ..plan } } else { plan };
         // Five machines fire a scheduled job, in one seed of ten for 200 ticks.
@@ -149,6 +152,22 @@ impl Plan {
         let max_ttl = if ttl > SECOND && one_in(4, "max_ttl") { ttl / 2 } else { ttl };
         let new_deployment = plan.new_deployment.map(|spread| spread.min(max_ttl));
         Plan { max_ttl, new_deployment, clock_ahead: one_in(5, "clock ahead"), ..plan }
+    }
+
+    /// Moves a rate limit to a quorum, and leaves time to count its tokens after the faults.
+    fn flooded(self) -> Plan {
+        let servers = Servers::Quorum(pick(&mut seeded_rng(self.seed, "flood", 0), &[3, 5]));
+        Plan {
+            servers,
+            workload: Workload::RateLimit,
+            delay: 0,
+            confirm_replicas: false,
+            mixed_exact_keys: false,
+            malformed_replies: false,
+            maintenance: Maintenance::Never,
+            end: 2 * self.end,
+            ..self
+        }
     }
 
     /// Chooses a database, and replaces what only Redis has.

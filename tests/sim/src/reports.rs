@@ -106,6 +106,10 @@ pub enum Report {
         began: Us,
         tokens: i64,
     },
+    /// A call of `take` for one token got none.
+    Denied {
+        began: Us,
+    },
     GivingBack {
         tokens: i64,
     },

@@ -26,6 +26,7 @@ pub const RULES: Rules = &[
     jobs::attempts,
     jobs::is_not_skipped,
     rates::bound,
+    rates::throughput,
     rates::peeks,
     atomics::audits,
     atomics::counter,

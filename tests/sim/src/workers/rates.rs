@@ -1,7 +1,7 @@
 //! A program that takes tokens of a rate limit.
 
 use super::Worker;
-use crate::clock::{MS, Us, duration, now};
+use crate::clock::{MS, Us, duration, now, sleep};
 use crate::options::{BATCH, ClientConfig, RateUse, SECOND_EACH, SECOND_LIMIT, SharedConfig};
 use crate::reports::{Report, report};
 use quorlock::{Rate, RateLimit, Wait};
@@ -10,6 +10,9 @@ impl Worker {
     pub(super) async fn use_rate_limit(&mut self) -> Option<()> {
         let (shared, began) = (SharedConfig::of(&self.plan), now());
         let limit = self.rate_limit(shared);
+        if let RateUse::Flood(load) = shared.rate_use {
+            return self.flood(&limit, load).await;
+        }
         if self.rng.u8(..5) == 0 {
             let seen = self.maybe_cancel(limit.peek()).await?.ok()?;
             let retry_after = seen.retry_after.as_micros() as Us;
@@ -46,6 +49,21 @@ impl Worker {
         let rate = Rate { limit: count(SECOND_LIMIT), per: duration(self.plan.ttl), ..Rate::default() };
         let second = self.client.rate_limit("{a}second", rate).expect("a limit");
         first.plus(&second, count(SECOND_EACH)).expect("two limits")
+    }
+
+    /// Calls `take` until the plan ends. All workers together offer `load` times the limit, as far as their round trips allow.
+    async fn flood(&mut self, limit: &RateLimit, load: i64) -> Option<()> {
+        let workers = (self.plan.processes * self.plan.workers) as i64;
+        let mean_pause = self.config.per * workers / (self.config.limit * load);
+        while now() < self.plan.end {
+            let began = now();
+            match limit.take(1).await {
+                Ok(decision) if decision.allowed => report(Report::Allowed { began, tokens: 1 }),
+                _ => report(Report::Denied { began }),
+            }
+            sleep((began + self.rng.i64(0..2 * mean_pause) - now()).max(MS)).await;
+        }
+        None
     }
 
     /// Requests that each wait under a timeout of their own.

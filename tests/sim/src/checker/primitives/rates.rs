@@ -6,6 +6,7 @@ use crate::faults::Kind;
 use crate::history::Guarantee;
 use crate::options::{BATCH, ClientConfig, RateUse, SECOND_EACH, SECOND_LIMIT, SharedConfig};
 use crate::reports::Report;
+use std::collections::VecDeque;
 
 impl Trace<'_> {
     /// The options of every client that may have run: new processes join, or replace killed ones.
@@ -76,6 +77,59 @@ pub fn bound(trace: &Trace) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// Between faults, an overloaded limit on a quorum grants 90 to 105% of what one server would grant to the same calls.
+pub fn throughput(trace: &Trace) -> Verdict {
+    let (shared, config) = (SharedConfig::of(&trace.plan), ClientConfig::of(&trace.plan, 0));
+    let RateUse::Flood(_) = shared.rate_use else { return Ok(()) };
+    let call = |(at, report)| match report {
+        Report::Allowed { began, .. } => Some((began, true, trace.is_fault_free(began, at))),
+        Report::Denied { began } => Some((began, false, trace.is_fault_free(began, at))),
+        _ => None,
+    };
+    let mut calls: Vec<(Us, bool, bool)> = trace.reports().filter_map(call).collect();
+    calls.sort_unstable();
+    for calls in calls.split(|(_, _, is_fault_free)| !is_fault_free).filter(|calls| !calls.is_empty()) {
+        let granted = calls.iter().filter(|(_, allowed, _)| *allowed).count();
+        let on_one_server = |tokens| granted_by_one_server(calls.iter().map(|call| call.0), tokens, shared, config);
+        let (least, most) = (on_one_server(0) * 90 / 100, (on_one_server(config.burst) * 105).div_ceil(100));
+        let (from, to) = (calls[0].0, calls[calls.len() - 1].0);
+        ensure!(granted >= least, to, "rate too low: {granted} tokens since {from}, of at least {least}");
+        ensure!(granted <= most, to, "rate too high: {granted} tokens since {from}, of at most {most}");
+    }
+    Ok(())
+}
+
+/// How many of the calls at these `times` one server grants, if it has `tokens` at the first.
+fn granted_by_one_server(
+    times: impl Iterator<Item = Us>,
+    tokens: i64,
+    shared: SharedConfig,
+    config: ClientConfig,
+) -> usize {
+    let (mut times, interval) = (times.peekable(), config.per / config.limit);
+    let start = *times.peek().expect("a call");
+    if shared.strict {
+        let mut due: VecDeque<Us> = (0..config.limit).map(|n| start + Us::from(n >= tokens) * config.per).collect();
+        let mut take = |at: Us| {
+            let allowed = due[0] <= at;
+            if allowed {
+                due.pop_front();
+                due.push_back(at + config.per);
+            }
+            allowed
+        };
+        times.filter(|at| take(*at)).count()
+    } else {
+        let mut full_at = start + (config.burst - tokens) * interval;
+        let mut take = |at: Us| {
+            let allowed = full_at - at <= (config.burst - 1) * interval;
+            full_at = full_at.max(at) + Us::from(allowed) * interval;
+            allowed
+        };
+        times.filter(|at| take(*at)).count()
+    }
 }
 
 /// `remaining` never exceeds the burst, and cancelled waits do not lengthen the queue beyond the real waiters.
