@@ -21,6 +21,10 @@ bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) test
 	BENCH_CACHE=$(TARGET)/bench-cache bench/run.sh --prepare peers-java peers-py
 	$(TARGET)/test-python/bin/python -B bench/crowds.py --cache $(TARGET)/bench-cache --plot $(TARGET)/bench/waiter-load.svg $(CROWDS)
 
+.PHONY: bench-overload
+bench-overload: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## check that overloaded locks and rate limits keep their throughput, in 9 minutes (OVERLOAD: see bench/README.md)
+	$(TARGET)/test-python/bin/python -B bench/overload.py $(OVERLOAD)
+
 .PHONY: bench-sale
 bench-sale: setup-redis setup-databases testbed ## benchmark a sale from two Spring Boot instances against Redisson and a row lock in about 30 minutes (SALE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare sale

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 
 def assert_stays_in_use(url, primitive):
-    """Checks progress, order and recovery. Throughput depends on the machine and the build, so bench/overload.py measures it."""
+    """Checks progress, order and recovery. Throughput depends on the machine and the build, so `make bench-overload` checks it."""
     saturated = asyncio.run(offer([url], PRIMITIVES[primitive], None, 4))
     assert saturated.grants_per_second > 0, "the lock hangs"
     # The first callers have a turn before the last ones arrive.
