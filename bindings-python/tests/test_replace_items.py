@@ -3,6 +3,7 @@
 
 import asyncio
 from array import array
+from ctypes import c_ubyte
 
 import pytest
 
@@ -10,7 +11,8 @@ from quorlock import AsyncClient, InvalidArgumentError
 
 
 @pytest.mark.parametrize(
-    "items", [bytearray(b"ab"), memoryview(b"-ab")[1:], memoryview(b"a-b")[::2], array("B", b"ab"), array("h", b"ab")]
+    "items",
+    [bytearray(b"ab"), memoryview(b"-ab")[1:], memoryview(b"a-b")[::2], array("B", b"ab"), array("h", b"ab"), (c_ubyte * 2)(*b"ab")],
 )
 def test_a_byte_buffer_is_stored_as_bytes(bed, client, items):
     assert client.atomic().replace("k", "string", items) == 2

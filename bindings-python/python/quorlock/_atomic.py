@@ -4,6 +4,7 @@ import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
+from mmap import mmap
 from typing import Any, NamedTuple, TypeAlias
 
 from . import _quorlock
@@ -105,7 +106,7 @@ def content(kind: str, items: Any) -> Any:
     if kind == "string" and isinstance(items, int):
         return [items]
     # These yield numbers, which would be stored in decimal.
-    if kind == "string" and isinstance(items, (bytearray, memoryview, array)) and getattr(items, "typecode", "B") not in "uw":
+    if kind == "string" and _is_byte_buffer(items):
         return [bytes(items)]
     if isinstance(items, (str, bytes)):
         if kind == "string":
@@ -116,6 +117,16 @@ def content(kind: str, items: Any) -> Any:
             return items.items()
         raise InvalidArgumentError(f"items = {type(items).__name__}: must not be a mapping for a {kind}")
     return items
+
+
+def _is_byte_buffer(items: Any) -> bool:
+    if isinstance(items, (memoryview, array)):
+        return getattr(items, "typecode", "B") not in "uw"
+    try:
+        with memoryview(items) as view:
+            return view.format[-1] in "Bb" and not isinstance(items, (bytes, mmap))  # A mapped file may not fit in memory.
+    except (TypeError, ValueError, BufferError):
+        return False
 
 
 def batches(items: Iterable[Any]) -> Iterator[list[Any]]:
