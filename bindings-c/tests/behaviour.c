@@ -134,7 +134,7 @@ static void o06_hostile_arguments_are_invalid_and_nothing_is_sent(void) {
     wrong.drift = NAN, bad_client(url, &wrong, "drift"), wrong = options;
     wrong.exact_keys = 2, bad_client(url, &wrong, "exact_keys"), wrong = options;
     wrong.prefix = "a{b", bad_client(url, &wrong, "prefix"), wrong = options;
-    wrong.client_cert = "c.pem", bad_client(url, &wrong, "client_cert"), wrong = options;
+    wrong.client_key = "c.pem", bad_client(url, &wrong, "client_key"), wrong = options;
     wrong.size = 4, bad_client(url, &wrong, "options.size");
     bad_client("http://x", &options, "http");
     bad_client("", NULL, "");

@@ -48,7 +48,7 @@ test('an invalid duration is reported with its name, value and unit, before anyt
     [() => client.acquire('job', { maxHold: 5 }), /^maxHold = 5 ms: .* with this serverTimeout and drift$/],
     [async () => connect(t, bed.urls, { serverTimeout: 0 }), /^serverTimeout = 0 ms: /],
     [async () => connect(t, bed.urls, { claimWindow: 1 }), /^claimWindow = 1 ms: /],
-    [async () => connect(t, bed.urls, { clientCert: '/none' }), /^clientCert = .*: needs clientKey too/],
+    [async () => connect(t, bed.urls, { clientKey: '/none' }), /^clientKey = .*: needs clientCert too/],
     [() => client.acquireAll(['max_hold', 'max_hold']), /^names = "max_hold": /],
     [() => client.acquire('job', { max_hold: 5 }), /^max_hold = 5: is not an option here: use `maxHold`$/],
     [() => client.acquire('job', { max_ttl: 5 }), /^max_ttl = 5: is not an option here$/],

@@ -96,7 +96,7 @@ def test_o06_hostile_names(client: quorlock.Client, name: Any) -> None:
         ("exact_keys", 1),
         ("exact_keys", "yes"),
         ("ca_file", 5),
-        ("client_cert", "cert.pem"),
+        ("client_key", "cert.pem"),
     ],
 )
 def test_client_options_are_checked_at_once(option: str, value: Any) -> None:

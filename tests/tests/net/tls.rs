@@ -116,6 +116,66 @@ fn a_client_certificate_is_sent_from_a_file_or_a_string() {
 }
 
 #[test]
+fn one_file_may_contain_the_client_certificate_and_its_key() {
+    let certificates = Certificates::make("both");
+    let (_server, port) = certificates.server("yes");
+    let url = format!("rediss://localhost:{port}");
+    let ca_file = Some(certificates.file("ca.pem"));
+    let with =
+        |file| ClientOptions { ca_file: ca_file.clone(), client_cert: Some(certificates.file(file)), ..options() };
+    for parts in [["client.pem", "client.key"], ["client.key", "client.pem"]] {
+        std::fs::write(certificates.file("both.pem"), parts.map(|part| certificates.text(part)).concat()).unwrap();
+        assert!(try_with(&url, with("both.pem")).unwrap());
+    }
+    let error = Client::with_options(&*url, with("client.pem")).err().unwrap();
+    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert!(error.message().contains("no PEM private key") && error.message().contains("set client_key"), "{error}");
+}
+
+#[test]
+fn a_client_certificate_may_be_x509_v1() {
+    let certificates = Certificates::make("v1-client");
+    let (_server, port) = certificates.server("yes");
+    let url = format!("rediss://localhost:{port}");
+    let with = |cert: &str, key: &str| {
+        let [ca_file, client_cert, client_key] = ["ca.pem", cert, key].map(|name| Some(certificates.file(name)));
+        ClientOptions { ca_file, client_cert, client_key, ..options() }
+    };
+    for (who, key) in [("rsa", &RSA[..]), ("curve", &EC)] {
+        certificates.requested(who, "ca", key, "/CN=worker", "2");
+        assert!(try_with(&url, with(&format!("{who}.pem"), &format!("{who}.key"))).unwrap(), "{who}");
+    }
+
+    let corrupt = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    std::fs::write(certificates.file("corrupt.pem"), corrupt).unwrap();
+    certificates.own("weak", &["-newkey", "rsa:1024", "-nodes"], &["-subj", "/CN=worker"]);
+    for (cert, key, cause) in [
+        ("curve.pem", "client.key", "does not match client_key"),
+        ("corrupt.pem", "client.key", "client_cert = "),
+        ("weak.pem", "weak.key", "unsupported kind: use RSA with 2048"),
+    ] {
+        let error = Client::with_options(&*url, with(cert, key)).err().unwrap();
+        assert!(error.kind() == ErrorKind::Invalid && error.message().contains(cause), "{cert}: {error}");
+    }
+}
+
+#[test]
+fn an_x509_v1_server_certificate_needs_its_intermediate_ca_in_ca_file() {
+    let certificates = Certificates::make("v1-chain");
+    certificates.signed("middle", &EC, &["-subj", "/CN=middle"]);
+    certificates.requested("chained", "middle", &EC, "/CN=localhost", "2");
+    for (file, parts) in [("chained.pem", ["chained.pem", "middle.pem"]), ("all.pem", ["ca.pem", "middle.pem"])] {
+        std::fs::write(certificates.file(file), parts.map(|part| certificates.text(part)).concat()).unwrap();
+    }
+    let (_server, port) = certificates.server_of("chained", &["--tls-auth-clients", "no"]);
+    let url = format!("rediss://localhost:{port}");
+    let with = |file| ClientOptions { ca_file: Some(certificates.file(file)), ..options() };
+    let message = refusal_message(&url, with("ca.pem"));
+    assert!(message.contains("X.509 v1") && message.contains("intermediate CA"), "{message}");
+    assert!(try_with(&url, with("all.pem")).unwrap());
+}
+
+#[test]
 fn verification_is_off_only_on_request_and_warns_once() {
     let certificates = Certificates::make("unverified");
     let (server, port) = certificates.server("no");
