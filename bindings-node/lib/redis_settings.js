@@ -30,7 +30,8 @@ function urlOf({ nodes, path, db, username, password, tls, sentinel }) {
   if (path && tls) throw unsupported('tls on a Unix socket')
   const hosts = nodes.map(({ host, port }) => `${host?.includes(':') ? `[${host}]` : host || 'localhost'}:${port || (sentinel ? 26379 : 6379)}`)
   const scheme = tls ? 'rediss' : 'redis'
-  let where = sentinel ? `${scheme}+sentinel://${hosts}/${encodeURIComponent(sentinel.name)}` : `${scheme}://${hosts}`
+  // Without a database after it, a numeric name would be read as one. The query's `db` overrides it.
+  let where = sentinel ? `${scheme}+sentinel://${hosts}/${encodeURIComponent(sentinel.name)}/0` : `${scheme}://${hosts}`
   if (path) where = `unix://${resolve(path).split('/').map(encodeURIComponent).join('/')}`
   const query = Object.entries({ db, username, password, sentinel_user: sentinel?.username, sentinel_pass: sentinel?.password })
   return `${where}?${query.flatMap(([name, value]) => (value ? `${name}=${encodeURIComponent(value)}` : [])).join('&')}`

@@ -1,4 +1,4 @@
-"""URL parsing for the backends other than Redis. These tests need no server."""
+"""URL parsing for the backends other than Redis. These tests connect to no server."""
 
 import pytest
 import quorlock
@@ -39,3 +39,20 @@ def test_a_url_is_parsed_or_refused_without_showing_the_password(given, expected
     except quorlock.InvalidArgumentError as error:
         message = str(error)
     assert expected in message and "s3cret" not in message
+
+
+def test_the_first_client_of_a_process_warns_of_a_repeated_zookeeper_scheme(start):
+    """The client is never used, so it looks up no host."""
+    program = "import quorlock; client = quorlock.Client('zk://127.0.0.1:1,zk://127.0.0.1:2')"
+    assert start("python", "-c", program).exits().err.count("is read as the chroot") == 1
+
+
+def test_an_invalid_url_leaves_no_thread(start):
+    program = """import quorlock, threading
+try:
+    quorlock.Client("consul://")
+except quorlock.InvalidArgumentError:
+    for thread in threading.enumerate()[1:]:
+        thread.join(30)
+    print(threading.active_count())"""
+    assert start("python", "-c", program).exits().out == "1\n"

@@ -36,6 +36,12 @@ def over_tls(library, bed, start, folder):
     return library.Redis(port=port, ssl=True, ssl_ca_certs=str(certificate), ssl_certfile=certificate, ssl_keyfile=key)
 
 
+def with_certificate_and_key_in_one_file(library, bed, start, folder):
+    port = over_tls(redis, bed, start, folder).get_connection_kwargs()["port"]
+    (folder / "both").write_text((folder / "crt").read_text() + (folder / "key").read_text())
+    return library.Redis(port=port, ssl=True, ssl_ca_certs=str(folder / "crt"), ssl_certfile=str(folder / "both"))
+
+
 def as_a_user(library, bed, *_):
     url, password = bed.server(), "p/?#@%+ &=word"
     bed.cmd(0, "ACL", "SETUSER", "app", "on", f">{password}", "~*", "&*", "+@all")
@@ -46,6 +52,13 @@ def as_a_user(library, bed, *_):
 def through_sentinels(library, bed, *_):
     url = urlsplit(bed.ask("sentinels", 1))
     return library.Sentinel([(url.hostname, url.port)]).master_for(url.path.strip("/"))
+
+
+def with_a_numeric_primary_name(library, bed, *_):
+    url = urlsplit(bed.ask("sentinels", 1))
+    with redis.Redis(url.hostname, url.port) as sentinel:
+        sentinel.sentinel_monitor("7000", *sentinel.sentinel_get_master_addr_by_name(url.path.strip("/")), 1)
+    return library.Sentinel([(url.hostname, url.port)]).master_for("7000", db=2)
 
 
 def on_a_socket(library, bed, *_):
@@ -115,7 +128,7 @@ def in_a_cluster_with_a_password(library, bed, *_):
 
 
 KINDS = [over_tls, as_a_user, through_sentinels, on_a_socket, in_a_cluster, without_verification, with_ca_data, with_a_ca_folder]
-KINDS += [with_a_provider, with_a_blocking_pool, in_a_cluster_with_a_password]
+KINDS += [with_a_provider, with_a_blocking_pool, in_a_cluster_with_a_password, with_certificate_and_key_in_one_file, with_a_numeric_primary_name]
 
 
 @pytest.mark.parametrize("url", [""])

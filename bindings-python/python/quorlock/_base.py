@@ -161,29 +161,34 @@ class BaseClient(ProcessBound):
         password_file: str | PathLike[str] | None = None,
         credentials: CredentialsFunction | None = None,
     ) -> None:
-        self._native = _quorlock.Client(
-            urls,
-            ttl=ttl,
-            wait=wait,
-            label=label,
-            server_timeout=server_timeout,
-            drift=drift,
-            prefix=prefix,
-            exact_keys=exact_keys,
-            claim_window=claim_window,
-            max_ttl=max_ttl,
-            keep_fence=keep_fence,
-            restart_guard=restart_guard,
-            confirm_replicas=confirm_replicas,
-            ca_file=ca_file,
-            client_cert=client_cert,
-            client_key=client_key,
-            tls_verify=tls_verify,
-            username=username,
-            password=password,
-            password_file=password_file,
-            credentials=None if credentials is None else Provider(credentials, self._is_async),
-        )
+        _events.listen()  # the core may warn about a URL
+        try:
+            self._native = _quorlock.Client(
+                urls,
+                ttl=ttl,
+                wait=wait,
+                label=label,
+                server_timeout=server_timeout,
+                drift=drift,
+                prefix=prefix,
+                exact_keys=exact_keys,
+                claim_window=claim_window,
+                max_ttl=max_ttl,
+                keep_fence=keep_fence,
+                restart_guard=restart_guard,
+                confirm_replicas=confirm_replicas,
+                ca_file=ca_file,
+                client_cert=client_cert,
+                client_key=client_key,
+                tls_verify=tls_verify,
+                username=username,
+                password=password,
+                password_file=password_file,
+                credentials=None if credentials is None else Provider(credentials, self._is_async),
+            )
+        except BaseException:
+            _events.rest(0.2)
+            raise
         _events.listen(self)
 
     @classmethod

@@ -4,6 +4,7 @@
 //! only where a caller would act differently. The message has the details, and never contains a password or an owner token.
 
 pub(crate) mod backend;
+pub(crate) mod mask;
 pub(crate) mod option_names;
 mod source;
 pub(crate) mod summary;

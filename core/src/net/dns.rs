@@ -4,6 +4,7 @@
 //! one lookup in flight at a time, which later connection attempts share.
 
 use crate::error::backend::BackendError;
+use crate::error::mask::MASK;
 use crate::runtime::sync::Locked;
 use crate::runtime::{self, resource_error};
 use std::io;
@@ -80,6 +81,10 @@ impl HostResolver {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![(ip, port).into()]);
         }
+        let unresolved = |reason: &str| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {reason}"));
+        if host.ends_with(MASK) {
+            return Err(unresolved("the URL has a password here; check the separator before it"));
+        }
         let Lookup { started, mut answer } = self.shared_lookup(host, port);
         let answer = match timeout(wait, answer.wait_for(Option::is_some)).await {
             Ok(Ok(answer)) => answer.clone().unwrap_or(Ok(Vec::new())),
@@ -91,7 +96,6 @@ impl HostResolver {
             }
         };
         self.state.locked().lookup.take_if(|lookup| lookup.started == started);
-        let unresolved = |reason: &str| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {reason}"));
         let mut addresses = interleave_families(answer.map_err(|reason| unresolved(&reason))?);
         if addresses.is_empty() {
             return Err(unresolved("it has no addresses"));
@@ -237,6 +241,14 @@ mod tests {
             resolver.record_outcome(first, true);
             resolver.record_replica(first);
             assert_eq!(answer(&resolver).await.unwrap()[0], expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_masked_host_is_not_looked_up() {
+        let resolver = HostResolver::new(|_, _| Ok(addresses(&["127.0.0.1:7"])));
+        for host in ["a;password=***", "***"] {
+            assert!(resolver.addresses(host, 7).await.unwrap_err().cause.contains("check the separator"));
         }
     }
 

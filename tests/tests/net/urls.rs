@@ -2,7 +2,7 @@
 
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock_tests::{Server, ms, options_for_ttl};
+use quorlock_tests::{Port, Sentinels, Server, events, ms, options_for_ttl};
 
 /// Contains every character that has a special meaning in a URL.
 const PASSWORD: &str = "ge/he?im#%@:+=& x";
@@ -22,6 +22,62 @@ fn unix_socket_urls_of_redis_py_and_celery_work() {
     assert!(can_lock(&format!("unix://:{ESCAPED}@{path}?db=1")));
     assert!(can_lock(&format!("redis+socket://:{ESCAPED}@{path}?virtual_host=1")));
     assert!(can_lock(&format!("unix://{path}?password={}", ESCAPED.replace('&', "%26").replace('+', "%2B"))));
+}
+
+#[test]
+fn a_sentinel_primary_may_have_a_numeric_name() {
+    let server = Server::start();
+    let sentinels = Sentinels::watch(&server, 1, &[]);
+    sentinels.0[0].cmd(&["SENTINEL", "MONITOR", "7000", "127.0.0.1", &server.address().port().to_string(), "1"]);
+    let client = Client::new(format!("redis+sentinel://{}/7000/0", sentinels.hosts())).unwrap();
+    let _lease = client.lock("a").wait(ms(60_000)).acquire().unwrap();
+    assert!(server.exists("lock:{a}"));
+}
+
+/// A masked host is never looked up.
+#[test]
+fn a_password_after_a_wrong_separator_is_in_no_error_or_event() {
+    let server = Server::start();
+    let sentinels = Sentinels::watch(&server, 1, &[]);
+    for (url, shown, cause) in [
+        (
+            "redis://127.0.0.1;password=gehe,heim".to_owned(),
+            "127.0.0.1;password=***:6379, ***:6379".to_owned(),
+            "check the separator",
+        ),
+        (
+            format!("{};password=gehe,heim", sentinels.url()),
+            format!("mymaster;password=*** ({})", sentinels.hosts()),
+            "no primary called",
+        ),
+    ] {
+        events("server", &shown);
+        let client = Client::new(url).unwrap();
+        quorlock_tests::eventually(cause, || {
+            let error = client.lock("a").try_acquire().err().unwrap();
+            let all = format!("{client:?} {error} {error:?} {:?}", events("server", &shown));
+            assert!(all.contains(&shown) && !all.contains("gehe") && !all.contains("heim"), "{all}");
+            all.contains(cause)
+        });
+    }
+}
+
+/// The clients are never used, so they look up no host.
+#[test]
+fn a_repeated_zookeeper_scheme_is_accepted_with_a_warning() {
+    let first = Port::reserve();
+    let first = first.address;
+    let warnings = |hosts: String| events("server", &format!("zookeeper://{hosts}")).len();
+    for (second, shown, expected) in [
+        ("127.0.0.1:2/apps/shop:eu", "127.0.0.1:2", 0),
+        ("127.0.0.1:2?application_name=a,zk://b", "127.0.0.1:2", 0),
+        ("zk://127.0.0.1:2", "zk:2181", 1),
+        ("ZOOKEEPER://127.0.0.1:2", "zookeeper:2181", 1),
+    ] {
+        assert_eq!(warnings(format!("{first}, {shown}")), 0);
+        Client::new(format!("zookeeper://{first},{second}")).unwrap();
+        assert_eq!(warnings(format!("{first}, {shown}")), expected, "{second}");
+    }
 }
 
 mod every_version {

@@ -3,7 +3,7 @@
 //! An error is a refusal, a reason to reconnect, or a failure of one statement. The last kind is the default and is
 //! [retried](super::connection::Connection::query), because each compatible server has its own numbers for a write conflict.
 
-use crate::error::backend::BackendError;
+use crate::error::{backend::BackendError, mask::masked_message};
 
 pub(super) const TOO_OLD: &str = "quorlock needs MySQL 5.7, MariaDB 10.2 or later, with InnoDB";
 /// MySQL answers an unknown user with a random authentication plugin.
@@ -31,7 +31,7 @@ impl ServerError {
         let [0xff, low, high, rest @ ..] = packet else { return None };
         let number = u16::from_le_bytes([*low, *high]);
         let message = match rest {
-            [b'#', _, _, _, _, _, message @ ..] | message => String::from_utf8_lossy(message).into_owned(),
+            [b'#', _, _, _, _, _, message @ ..] | message => masked_message(&String::from_utf8_lossy(message)),
         };
         let described = || format!("the server returned error {number} without a message");
         let message = if message.is_empty() { described() } else { message };

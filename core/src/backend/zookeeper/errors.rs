@@ -1,7 +1,7 @@
 //! Turns ZooKeeper's error codes into errors that name the cause.
 
 use super::protocol::{BAD_VERSION, INVALID_ACL, NO_NODE, NODE_EXISTS, NOT_EMPTY};
-use crate::error::backend::BackendError;
+use crate::error::{backend::BackendError, mask::masked};
 
 const MIN_VERSION: &str = "quorlock needs ZooKeeper 3.5.3 or later";
 
@@ -10,7 +10,8 @@ const MIN_VERSION: &str = "quorlock needs ZooKeeper 3.5.3 or later";
 /// An error without a `code` ends the connection, so that the request is repeated on another.
 pub(super) fn describe(code: i32, root: &str, username: Option<&str>) -> BackendError {
     let with_code = |error| BackendError { code: code.to_string(), ..error };
-    let refusal = match (code, username) {
+    let root = masked(root);
+    let refusal = match (code, username.map(masked)) {
         // ZooKeeper accepts any digest login, so a wrong password shows only as a missing permission.
         (-102, Some(user)) => format!(
             "authentication failed, or the user {user:?} lacks a permission: check the password, and the ACLs of {root}, \

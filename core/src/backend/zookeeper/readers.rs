@@ -6,6 +6,7 @@
 use super::protocol::{Acl, GET_ACL, Identity, Reader, Writer};
 use super::session::Session;
 use crate::backend::database::DbResult;
+use crate::error::mask::masked;
 use crate::runtime::events;
 use crate::runtime::sync::Locked;
 use std::time::Duration;
@@ -54,7 +55,7 @@ impl Session {
             && !std::mem::replace(&mut readers.has_warned, true)
         {
             events::warn!(
-                path = lock,
+                path = masked(&lock),
                 "cannot copy the ACL of a shared lock, so other users may get NoAuth while they wait for it: give this client's \
                  user the admin permission on the lock's path"
             );

@@ -1,5 +1,6 @@
 //! The parsed form of a URL: where a server is, and how to log in to it.
 
+use crate::error::mask::{MASK, masked};
 use crate::options::{ClientSettings, Pem};
 use std::fmt;
 use std::path::PathBuf;
@@ -41,6 +42,7 @@ impl Location {
     pub(crate) fn server_ids(&self) -> Vec<String> {
         let all = |addresses: &[Address]| addresses.iter().flat_map(|it| it.location.server_ids()).collect::<Vec<_>>();
         match self {
+            Location::Tcp { host, .. } if host.ends_with(MASK) => vec![],
             Location::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
             Location::Unix(path) => vec![format!("unix {}", path.display())],
             Location::Memory(name) => vec![format!("memory {name}")],
@@ -86,8 +88,12 @@ impl fmt::Display for Location {
             Location::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
             Location::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
             Location::Memory(name) => write!(f, "memory://{name}"),
-            Location::Unix(path) => write!(f, "{}", path.display()),
-            Location::Sentinel { name, sentinels } => write!(f, "{name} ({})", join_locations(sentinels)),
+            Location::Unix(path) => f.write_str(&masked(&path.to_string_lossy())),
+            Location::Sentinel { name, sentinels } => match join_locations(sentinels) {
+                // A password among the hosts may continue in the name.
+                hosts if hosts.contains(MASK) => write!(f, "{MASK} ({hosts})"),
+                hosts => write!(f, "{} ({hosts})", masked(name)),
+            },
             Location::Database(url) => write!(f, "{}://{}", url.kind.scheme(), join_locations(&url.nodes)),
             Location::Cluster(nodes) => f.write_str(&join_locations(nodes)),
         }

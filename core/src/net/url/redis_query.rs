@@ -4,6 +4,7 @@
 //! missing feature is refused by name.
 
 use super::common::{Reason, UNESCAPED};
+use crate::error::mask::password_start;
 use url::form_urlencoded;
 
 pub(super) const SENTINEL_SYNTAX: &str =
@@ -33,14 +34,15 @@ const IGNORED_FRAGMENTS: &str = "timeout retr backoff pool conn idle keepalive i
     libversion decoderesponses encoding readycheck buffersize";
 
 impl Query {
-    /// Parses a query string. `tls` says whether the scheme is `rediss`.
-    pub(super) fn parse(query: &str, tls: bool) -> Result<Query, Reason> {
+    /// Parses a query string. `tls` says whether the scheme is `rediss`, and `may_be_secret` whether a password precedes the query.
+    pub(super) fn parse(query: &str, tls: bool, mut may_be_secret: bool) -> Result<Query, Reason> {
         let query = query.split('#').next().unwrap_or_default();
         let mut parsed = Query { skips_verification: skips_verification(query), ..Query::default() };
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             let key = name.to_ascii_lowercase().replace(['_', '-'], "");
             let value = value.into_owned();
             let word = value.to_ascii_lowercase();
+            may_be_secret |= key.contains("password") || password_start(&format!("{name}={value}")).is_some();
             let is_off = ["0", "f", "false", "n", "no", "none"].contains(&word.as_str());
             let refuse = |advice: &str| Err(format!("has the parameter {name}, {advice}").into());
             let unsupported = |advice: &str| refuse(&format!("which is not supported: {advice}"));
@@ -76,8 +78,10 @@ impl Query {
                 "keyprefix" | "globalkeyprefix" | "prefix" => return unsupported("use the option prefix"),
                 _ if IGNORED_FRAGMENTS.split(' ').any(|part| key.contains(part)) => {}
                 // The name may be the rest of a password that contains an &, so it must not be shown.
-                _ if parsed.password.is_some() || parsed.sentinel_password.is_some() => {
-                    return Err("has an unknown parameter after its password: write %26 for an & in a password".into());
+                _ if may_be_secret => {
+                    let reason =
+                        "has an unknown parameter that may be part of its password: write %26 for an & in a password";
+                    return Err(reason.into());
                 }
                 _ => return Err(format!("has the parameter {name:?}, which is not known").into()),
             }

@@ -252,3 +252,49 @@ fn errors_name_the_cause_without_quoting_the_url() {
     let error = Address::parse_all(&urls, &crate::ClientOptions::default().resolve().unwrap()).err().unwrap();
     assert!(error.message().starts_with("urls[1] = (not shown)"));
 }
+
+#[test]
+fn a_primary_may_have_a_numeric_name() {
+    for (text, db) in [
+        ("redis+sentinel://s1/7000/3", 3),
+        ("redis+sentinel://s1/7000/0?db=3", 3),
+        ("redis-sentinel://s1/3#7000", 3),
+        ("redis://s1:26379?master_name=7000", 0),
+    ] {
+        let a = parse(text);
+        assert_eq!((a.location.to_string().as_str(), a.db), ("7000 (s1:26379)", db), "{text}");
+    }
+    for text in ["redis+sentinel://s1/7000", "redis+sentinel://s1/7000/", "redis+sentinel://s1//0"] {
+        assert!(error_message(text).contains("redis+sentinel://s1,s2/NAME"), "{text}");
+    }
+}
+
+#[test]
+fn a_password_after_a_wrong_separator_is_masked() {
+    for (text, shown) in [
+        ("redis://h;password=geheim", "h;password=***:6379"),
+        ("redis://h&PWD=geheim:4711", "h&pwd=***:6379"),
+        ("redis://h;password=ge,he,pass=im", "h;password=***:6379, ***:6379, ***:6379"),
+        ("redis://h?addr=b;pass=geheim", "h:6379, b;pass=***:6379"),
+        (
+            "redis://a,b;pwd=ge,heim,c:1,[::1],localhost",
+            "a:6379, b;pwd=***:6379, ***:6379, c:1, [::1]:6379, localhost:6379",
+        ),
+        ("redis+sentinel://s1/main;password=ge,heim", "main;password=*** (s1:26379)"),
+        ("redis+sentinel://s1;password=ge#heim", "*** (s1;password=***:26379)"),
+        ("unix:///run/redis.sock&password=geheim", "/run/redis.sock&password=***"),
+    ] {
+        assert_eq!(parse(text).location.to_string(), shown);
+    }
+    for text in [
+        "redis://h;password=ge?heim",
+        "redis://h?user=me;password=ge&heim",
+        "redis://h?password:geheim",
+        "unix:///run/redis.sock;password=ge?heim",
+    ] {
+        assert!(error_message(text).contains("may be part of its password"), "{text}");
+    }
+    assert_eq!(parse("redis://:a;password=b@h").password.as_deref(), Some("a;password=b"));
+    assert!(parse("unix:///run/bypass=1/s").location == Location::Unix("/run/bypass=1/s".into()));
+    assert!(!share_a_server("redis://a;password=x,y", "redis://b;password=x,y"));
+}

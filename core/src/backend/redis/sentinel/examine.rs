@@ -3,7 +3,7 @@
 use super::session::{Report, Session};
 use crate::backend::checks::{Verdict, ok, risk_if, step};
 use crate::backend::redis::connection::Connector;
-use crate::error::backend::BackendError;
+use crate::error::{backend::BackendError, mask::masked};
 use crate::net::risks::{Check, NO_COST, Risk};
 use crate::net::url::Location;
 use futures_util::future::join_all;
@@ -50,7 +50,7 @@ fn judge(name: &str, answers: &[Answer]) -> Verdict {
                 primaries.insert(primary.location.to_string());
                 opinions.push(format!("{sentinel} reports {}", primary.location));
             }
-            Ok(None) => failures.push(format!("{sentinel} does not know {name:?}")),
+            Ok(None) => failures.push(format!("{sentinel} does not know {:?}", masked(name))),
             Err(error) => failures.push(format!("{sentinel}: {}", error.cause)),
         }
     }

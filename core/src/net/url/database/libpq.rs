@@ -1,6 +1,7 @@
 //! libpq's conventions: keyword strings, `PG*` variables, the service file and the password file.
 
 use super::parameters::{Parameter, Parameters};
+use crate::error::mask::masked;
 use crate::net::url::{TlsMode, common::Reason};
 use crate::options::read_text;
 use crate::runtime::sys::UNIX_SOCKETS;
@@ -48,7 +49,7 @@ pub(super) fn parse_keywords(text: &str) -> Option<Result<Parameters, Reason>> {
     let others = ["service", "application_name", "connect_timeout"];
     VARIABLES.iter().map(|(_, keyword)| keyword).chain(&others).find(|keyword| **keyword == first)?;
     Some(match pairs(text) {
-        Some(pairs) => Parameters::from_pairs(pairs, "put a password with spaces in single quotes"),
+        Some(pairs) => Parameters::from_pairs(pairs, "put a password with spaces in single quotes", false),
         None => {
             Err("is not a valid libpq string: write keyword=value, and put a value with spaces in single quotes".into())
         }
@@ -149,7 +150,7 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
         }
     }
     let default = if cfg!(windows) { r"%APPDATA%\postgresql\.pg_service.conf" } else { "~/.pg_service.conf" };
-    Err(format!("uses the service {name:?}, which is neither in PGSERVICEFILE nor in {default}").into())
+    Err(format!("uses the service {:?}, which is neither in PGSERVICEFILE nor in {default}", masked(name)).into())
 }
 
 /// Returns the password of the first matching line `host:port:database:user:password` in the password file.

@@ -2,6 +2,7 @@
 //!
 //! Each parameter is honoured, or known to be harmless, or refused by name. Names are compared in lower case, without `_` and `-`.
 
+use crate::error::mask::password_start;
 use crate::net::url::TlsMode;
 use crate::net::url::common::{Overrides, Reason};
 use std::collections::BTreeMap;
@@ -93,11 +94,17 @@ fn tls_mode(value: &str) -> Result<TlsMode, Rejection> {
 
 impl Parameters {
     /// Parses name-value pairs. `escaping` is advice on how to write a password that contains the separator.
-    pub(super) fn from_pairs(pairs: Vec<(&str, String)>, escaping: &str) -> Result<Parameters, Reason> {
+    /// `may_be_secret` says whether a password precedes the pairs.
+    pub(super) fn from_pairs(
+        pairs: Vec<(&str, String)>,
+        escaping: &str,
+        mut may_be_secret: bool,
+    ) -> Result<Parameters, Reason> {
         let mut parameters = Parameters::default();
         for (name, value) in pairs {
             // What follows a password may be part of it.
-            let may_be_secret = parameters.get(Parameter::Password).is_some() || normalized(name).contains("password");
+            may_be_secret |=
+                normalized(name).contains("password") || password_start(&format!("{name}={value}")).is_some();
             match parameters.add(name, &value) {
                 Ok(()) => {}
                 Err(Rejection::Unknown) if may_be_secret => {

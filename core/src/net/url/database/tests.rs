@@ -139,6 +139,12 @@ fn errors_name_the_cause_and_no_secret() {
         ("postgres://app@h:s3cret/db", "port"),
         ("postgres://app@h/db?sslmode=require;password=s3cret", "sslmode: write"),
         ("postgres://app@h/db?password:s3cret", "not known"),
+        ("postgres://h/db?user=app;password=a&s3cret", "part of the password"),
+        ("postgres://app@h/db&password=a?s3cret", "part of the password"),
+        ("app@tcp(h)/db;pwd=a?s3cret", "part of the password"),
+        ("host=h,password=a s3cret=x", "part of the password"),
+        ("host=' password = 'a s3cret' port=1", "part of the password"),
+        ("service=shop;password=s3cret", r#""shop;password=***""#),
         ("host=h sslmode= password=s3cret", "sslmode: write"),
         ("postgres://app@a,b,c/db?port=1,2", "differ in length"),
         ("host=h password=a s3cret", "single quotes"),
@@ -151,5 +157,17 @@ fn errors_name_the_cause_and_no_secret() {
     ] {
         let message = parse(text, &[]).err().unwrap_or_else(|| panic!("{text} was accepted"));
         assert!(message.contains(expected) && !message.contains("s3cret"), "{text}: {message}");
+    }
+}
+
+#[test]
+fn a_password_among_the_hosts_is_masked_and_the_other_hosts_stay() {
+    for (text, hosts) in [
+        ("postgres://app@h,sslmode=disable/shop", "h:5432, sslmode=disable:5432"),
+        ("host=h,password=s3,cret user=app dbname=shop", "h:5432, password=***:5432, ***:5432"),
+        ("postgres://app@a;Pwd=s3,cret,b:1,10.0.0.1/shop", "a;pwd=***:5432, ***:5432, b:1, 10.0.0.1:5432"),
+        ("postgres://app@/shop?host=/run/pg;password=s3,cret", "/run/pg;password=***, ***:5432"),
+    ] {
+        assert_eq!(summary(text, &[]), format!("app: postgresql://{hosts} shop Prefer"), "{text}");
     }
 }
