@@ -4,7 +4,7 @@ use crate::arguments::StatusArguments;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::record::Checks;
 use crate::settings::Settings;
-use crate::{show, summary};
+use crate::{escape, show, summary};
 use quorlock::bridge::{self, block_on};
 use quorlock::{Client, ErrorKind, Status};
 use std::fmt::Display;
@@ -83,7 +83,7 @@ pub(crate) fn status(settings: &Settings, name: &str, json: bool, checks: &Check
 }
 
 pub(crate) fn metrics(settings: &Settings, name: &str) -> Outcome {
-    print(block_on(settings.observer()?.job_metrics([name]))?.trim_end())?;
+    print(escape::prometheus(&block_on(settings.observer()?.job_metrics([name]))?))?;
     Ok(0)
 }
 

@@ -12,6 +12,12 @@ pub(crate) fn json(value: &Value) -> String {
     escape(&value.to_string(), |c| format!("\\u{:04x}", u32::from(c)))
 }
 
+/// Escapes the label values of a page of metrics. Prometheus has no notation for these characters, so the backslash is escaped too.
+pub(crate) fn prometheus(page: &str) -> String {
+    let lines = page.trim_end().split('\n').map(|line| escape(line, |c| format!("\\{}", c.escape_default())));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 fn escape(text: &str, notation: fn(char) -> String) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

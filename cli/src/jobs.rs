@@ -22,7 +22,7 @@ pub(crate) fn list(settings: &Settings, arguments: &StatusArguments) -> Outcome 
         }
     }
     if arguments.prometheus {
-        print(block_on(bridge::job_gauges(&jobs)).trim_end())?;
+        print(escape::prometheus(&block_on(bridge::job_gauges(&jobs))))?;
     } else if arguments.json {
         let values = jobs.iter().map(|(name, record)| show::record_value(name, record, checks.grace));
         print(escape::json(&values.collect()))?;

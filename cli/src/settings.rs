@@ -192,7 +192,8 @@ impl Settings {
 
 /// Whether this may be a URL with a password, or a private key.
 pub(crate) fn may_be_secret(text: &str) -> bool {
-    ["://", "-----BEGIN", "password="].iter().any(|mark| text.contains(mark))
+    let text = text.to_ascii_lowercase();
+    ["://", "-----begin", "password=", "passwd=", "pass=", "pwd="].iter().any(|mark| text.contains(mark))
 }
 
 fn quoted(text: &str) -> String {

@@ -5,7 +5,7 @@ use humantime::{format_duration, format_rfc3339_seconds};
 use quorlock::{Error, Holder, JobRecord, MAX_DURATION, ServerStatus, Status};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 const BOLD: u8 = 1;
 pub(crate) const RED: u8 = 31;
@@ -38,6 +38,11 @@ pub(crate) fn is_held(status: &Status) -> bool {
     status.lock.held || !status.permits.is_empty() || !status.rw.is_empty()
 }
 
+/// When the lock was acquired. A damaged fencing token can put that after the year 9999, which RFC 3339 cannot express.
+fn since(status: &Status) -> Option<SystemTime> {
+    status.since.filter(|since| jiff::Timestamp::try_from(*since).is_ok())
+}
+
 pub(crate) fn lock(name: &str, status: &Status) -> String {
     job(name, status, None, None)
 }
@@ -49,7 +54,7 @@ pub(crate) fn job(name: &str, status: &Status, record: Option<&JobRecord>, grace
     let mut row = |what: &str, value: String| text += &format_row(what, &value);
     if let Some(by) = &status.lock.holder {
         row("by", holder(by));
-        if let Some(since) = status.since {
+        if let Some(since) = since(status) {
             row(
                 "since",
                 format!("{}, for {}", format_rfc3339_seconds(since), seconds(since.elapsed().unwrap_or_default())),
@@ -106,7 +111,7 @@ fn lock_value(name: &str, status: &Status) -> Value {
         "name": name,
         "held": is_held(status),
         "holder": status.lock.holder.as_ref().map(one),
-        "since": status.since.map(|since| format_rfc3339_seconds(since).to_string()),
+        "since": since(status).map(|since| format_rfc3339_seconds(since).to_string()),
         "remaining_ms": status.lock.remaining.as_millis() as u64,
         "fence": status.lock.fence,
         "permits": all(&status.permits),

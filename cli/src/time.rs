@@ -11,12 +11,24 @@ pub(crate) fn time(text: &str) -> Result<Duration, &'static str> {
     let text = text.trim().to_lowercase();
     let time = match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => humantime::parse_duration(&text)
-            .ok()
-            .map(|time| if time == AVERAGE_YEAR { quorlock::MAX_DURATION } else { time }),
+        Err(_) => sum_of_terms(&text).map(|time| if time == AVERAGE_YEAR { quorlock::MAX_DURATION } else { time }),
     };
     let time = time.ok_or("expected a time such as 500ms, 30s, 5m or 1h30m")?;
     if time > quorlock::MAX_DURATION { Err("must not be over a year (365 days)") } else { Ok(time) }
+}
+
+/// Parses each term of `1h 30m` alone, because humantime panics if their sum is exactly 2^64 seconds.
+fn sum_of_terms(mut text: &str) -> Option<Duration> {
+    let mut sum = Duration::ZERO;
+    while let Some(unit) = text.find(char::is_alphabetic) {
+        let end = text[unit..].find(|c: char| c.is_ascii_digit()).map_or(text.len(), |next| unit + next);
+        sum = sum.saturating_add(humantime::parse_duration(&text[..end]).ok()?);
+        text = &text[end..];
+        if text.is_empty() {
+            return Some(sum);
+        }
+    }
+    None
 }
 
 pub(crate) fn ttl(text: &str) -> Result<Duration, &'static str> {
