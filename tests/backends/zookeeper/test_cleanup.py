@@ -6,6 +6,7 @@ import pytest
 import quorlock
 from programs import eventually
 from shared_fixtures import on_backends
+from stores import ZooKeeper
 
 from .helpers import HOLD, lock_nodes
 
@@ -53,3 +54,20 @@ def test_nodes_of_unused_names_are_deleted(start, connect, server):
         nodes.delete(f"{server.CHROOT}/quorlock/sweep")
     connect().ping(30)
     eventually(lambda: not server.nodes("/quorlock/locks") and not any("daily" in path for path in server.nodes()))
+
+
+def test_the_sweep_deletes_results_whose_names_exceed_64_mib(connect, stack):
+    """A few long names stand for a million ordinary ones."""
+
+    class LargeServer(ZooKeeper):
+        JAVA = [*ZooKeeper.JAVA, "-Xmx1g"]
+
+    server = stack.enter_context(contextlib.closing(LargeServer()))
+    root = f"{server.CHROOT}/quorlock"
+    with server.admin() as nodes:
+        for path in (root, f"{root}/values"):
+            nodes.create(path, ["world:anyone:cdrwa"])
+        for number in range(700):
+            nodes.create(f"{root}/values/lock:{{{number}{'x' * 100_000}}}:result", ["world:anyone:cdrwa"], b"1 kept 0 0 1-")  # kept for 1 ms
+        with connect(server.url, server_timeout=30, ttl=120).lock("job"):
+            eventually(lambda: nodes.count(f"{root}/values") < 700)
