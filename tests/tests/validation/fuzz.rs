@@ -1,5 +1,5 @@
-//! Any URL, option or exported lease either works, or is refused with a typed error that shows no secret. The
-//! simulation covers malformed replies.
+//! Any URL, option, cron expression, stored record or exported lease either works, or is refused with a typed error that
+//! shows no secret. The simulation covers malformed replies.
 
 use crate::support::random::seeded;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -7,9 +7,10 @@ use proptest::option::weighted;
 use proptest::prelude::*;
 use proptest::sample::select;
 use quorlock::blocking::Client;
+use quorlock::bridge::{JobProgress, TickPreview};
 use quorlock::{ClientOptions, ErrorKind, LockOptions, MemoryServer, Rate, Unit, Wait};
-use quorlock_tests::ms;
-use std::time::Duration;
+use quorlock_tests::{Server, ms};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Generates strings of up to `most` of these pieces, mixed with other characters.
 fn made_of(pieces: &'static str, most: usize) -> impl Strategy<Value = String> {
@@ -23,6 +24,23 @@ fn duration() -> impl Strategy<Value = Duration> {
     select([&edges[..], &[Duration::from_nanos(1), Duration::from_micros(100_500), Duration::MAX]].concat())
 }
 
+/// Creates a client and never uses it, so it looks up no host.
+fn assert_accepted_or_invalid_without_secret(url: String) -> Result<(), TestCaseError> {
+    let made = Client::new(url);
+    prop_assert!(!format!("{made:?}").contains("hunter2"), "{made:?}");
+    prop_assert!(made.err().is_none_or(|error| error.kind() == ErrorKind::Invalid));
+    Ok(())
+}
+
+fn cron_expression() -> impl Strategy<Value = String> {
+    let valid = select("* * * 1 5 */2 1-5 5-1 1,3 2/3 6-2/2".split(' ').collect::<Vec<_>>()).prop_map(str::to_owned);
+    let field =
+        prop_oneof![5 => valid, 1 => made_of("* ? , - / # + L W 0 1 7 31 59 255 256 65536 mon sunday feb é", 4)];
+    let fields = prop::collection::vec(field, 5..=6).prop_map(|fields| fields.join(" "));
+    let period = made_of("0 1 90 . - 8760 9223372036854775807 h m s ms ns d", 4).prop_map(|it| format!("@every {it}"));
+    prop_oneof![8 => fields, 2 => period, 1 => made_of("@ daily midnight TZ= CRON_TZ= UTC \t *", 6)]
+}
+
 mod slow {
     use super::*;
 
@@ -34,9 +52,93 @@ mod slow {
         let pieces = ": / @ ? # & = , ; % %2F %ff [ ] [::1] :// host h:1 0 65536 -1 é \" db= addr= master= password= ssl=true redis://";
         seeded(5000, (select(schemes), any::<bool>(), made_of(pieces, 8)), |(scheme, secret, rest)| {
             let url = format!("{scheme}{}{rest}", if secret { "user:hunter2@" } else { "" });
-            let made = Client::new(url);
-            prop_assert!(!format!("{made:?}").contains("hunter2"), "{made:?}");
-            prop_assert!(made.err().is_none_or(|error| error.kind() == ErrorKind::Invalid));
+            assert_accepted_or_invalid_without_secret(url)
+        });
+    }
+
+    #[test]
+    fn any_database_url_is_accepted_or_invalid_and_hides_its_password() {
+        let schemes =
+            select(vec!["postgresql://", "jdbc:mysql://", "mysql://", "etcd://", "zookeeper://", "zk://", ""]);
+        let logins = select(vec!["", "app@", "app:hunter2@"]);
+        let pieces = ": / /shop /shop @ ? # & = , ; % %2F %00 [ ] [::1] :// h h h:1 0 65536 é \" tcp( unix( )/ ?user=app host= \
+            hostaddr= port= dbname= options= sslmode= disable zk://";
+        seeded(5000, (schemes, logins, made_of(pieces, 8)), |(scheme, login, rest)| {
+            assert_accepted_or_invalid_without_secret(format!("{scheme}{login}{rest}"))
+        });
+    }
+
+    #[test]
+    fn any_libpq_string_is_accepted_or_invalid_and_hides_its_password() {
+        let keywords = "host hostaddr port user dbname options sslmode sslcert service passfile application_name other";
+        let value = made_of("h 1 5432 ::1 /run , ; = ' \\ \t é disable", 3);
+        let pairs = prop::collection::vec((select(keywords.split(' ').collect::<Vec<_>>()), value), 0..5);
+        let passwords = select(vec!["password=hunter2", "password = 'a hunter2'", "password=a hunter2=b"]);
+        seeded(5000, (pairs, passwords, 0..5_usize), |(pairs, password, place)| {
+            let mut words: Vec<_> = pairs.iter().map(|(keyword, value)| format!("{keyword}={value}")).collect();
+            words.insert(place.min(words.len()), password.to_owned());
+            assert_accepted_or_invalid_without_secret(words.join(" "))
+        });
+    }
+
+    /// Only an unescaped @, or a comma before `name:port`, would make the rest of a password look like a host.
+    #[test]
+    fn a_password_after_any_separator_is_hidden() {
+        let starts = "redis://h redis://a:1,b redis://h/0 redis://h?user=app redis://h?addr=b redis+sentinel://s redis+sentinel://s/main \
+            unix:///run/s postgresql://app@h postgresql://app@a:1,b postgresql://app@h/shop postgresql://h/shop?user=app \
+            postgresql://app@/shop?host=/run postgresql://app@h/shop?sslcert=/a.pem jdbc:mysql://(host=h app@tcp(h)/shop etcd://h \
+            zookeeper://h zookeeper://h/shop host=h user=app service=shop";
+        let starts = select(starts.split_whitespace().collect::<Vec<_>>());
+        let separators = select(vec![";", ",", "&", "?", " ", "/", ", ", ";user=app;", ",ssl=true,"]);
+        let names = select(vec!["password", "Password", "PWD", "pass"]);
+        let parts = select(vec!["hunter2", "hunter2", ",", ",", ";", "&", "?", "=", " ", "/", "#", "'", "\"", ".pem"]);
+        let ends = select(vec!["", "/shop", ")/shop?user=app", " user=app", "&sslmode=disable"]);
+        let all = (starts, separators, names, prop::collection::vec(parts, 1..5), ends);
+        seeded(10_000, all, |(start, separator, name, password, end)| {
+            assert_accepted_or_invalid_without_secret(format!("{start}{separator}{name}={}{end}", password.concat()))
+        });
+    }
+
+    #[test]
+    fn any_cron_expression_has_rising_ticks_or_is_invalid() {
+        let zones = select(vec![None, Some("UTC"), Some("Europe/Berlin"), Some("Australia/Lord_Howe")]);
+        let times = select(vec![946_684_800, 1_774_745_999, 1_792_889_999, 32_503_679_999]);
+        seeded(1000, (cron_expression(), zones, times), |(expression, zone, seconds)| {
+            let after = UNIX_EPOCH + Duration::from_secs(seconds);
+            match TickPreview::new(&expression, zone, None, after, 3) {
+                Ok(preview) => {
+                    let ticks = preview.ticks.iter().map(|(tick, _)| *tick);
+                    prop_assert!([after].into_iter().chain(ticks).is_sorted_by(|a, b| a < b), "{preview:?}");
+                }
+                Err(error) => prop_assert_eq!(error.kind(), ErrorKind::Invalid),
+            }
+            Ok(())
+        });
+    }
+
+    #[test]
+    fn any_stored_job_record_is_read_or_refused() {
+        let server = Server::start();
+        let options = ClientOptions { server_timeout: Some(ms(10_000)), ..Default::default() };
+        let client = Client::with_options(server.url(), options).unwrap();
+        let record = "7 1 \n success 1777604400000 1 5 1777604400004 1500 succeeded - - 0123 web \n \
+            attempt 1777690800000 2 7 1777690800004 20 failed 3 OSError 4567 web \n open 1777690800000 2 1777690800024 \n \
+            previous 1777518000000 \n attempt-schedule Europe/Berlin";
+        let words: Vec<_> = record.split(' ').collect();
+        let wrong = "0 - -1 4294967295 253402300800000 9223372036854775807 9223372036854775808 18446744073709551615 running lost é \n";
+        let changes = prop::collection::vec((0..words.len(), made_of(wrong, 1)), 0..4);
+        seeded(500, (changes, cron_expression()), |(changes, expression)| {
+            let mut words = words.clone();
+            changes.iter().for_each(|(place, word)| words[*place] = word);
+            let text = format!("{} {expression}\n", words.join(" ").replace(" \n ", "\n"));
+            server.cmd(&["SET", "lock:{job}:result:result", &text]);
+            match client.job_record("job") {
+                Ok(record) => {
+                    prop_assert!(JobProgress::of(&record, None).is_none_or(|it| it.next_tick > record.read_at));
+                    prop_assert!(client.job_metrics(["job"]).unwrap().contains("name=\"job\""));
+                }
+                Err(error) => prop_assert!(error.kind() == ErrorKind::Refused && !changes.is_empty(), "{error}"),
+            }
             Ok(())
         });
     }
