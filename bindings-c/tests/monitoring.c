@@ -100,6 +100,19 @@ static void a_program_from_before_the_language_option_works(void) {
     quorlock_client_free(client);
 }
 
+static void count_chroot_warnings(void *count, int level, const char *message) {
+    *(int *)count += level == QUORLOCK_LOG_WARN && strstr(message, "is read as the chroot");
+}
+
+/* The client is never used, so it looks up no host. */
+static void a_repeated_zookeeper_scheme_is_logged(void) {
+    int count = 0;
+    GIVES(OK, quorlock_set_log(count_chroot_warnings, &count));
+    quorlock_client_free(client_with("zk://127.0.0.1:1,zk://127.0.0.1:2", NULL));
+    GIVES(OK, quorlock_set_log(NULL, NULL));
+    CHECK(count == 1);
+}
+
 int main(int argc, char **argv) {
     static const test_case cases[] = {
         CASE(status_lists_holders_and_waiters_with_their_languages),
@@ -107,6 +120,7 @@ int main(int argc, char **argv) {
         CASE(rate_limit_calls_are_counted),
         CASE(a_malformed_language_is_refused),
         CASE(a_program_from_before_the_language_option_works),
+        CASE(a_repeated_zookeeper_scheme_is_logged),
     };
     return RUN_CASES(argc, argv);
 }

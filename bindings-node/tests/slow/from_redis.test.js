@@ -54,6 +54,14 @@ async function sentinels(bed) {
   return { nodes: [addressOf(url)], name: new URL(url).pathname.slice(1) }
 }
 
+async function numericPrimary(bed) {
+  const { nodes, name } = await sentinels(bed)
+  const sentinel = new Redis({ ...nodes[0], enableReadyCheck: false })
+  await sentinel.call('SENTINEL', 'MONITOR', '7000', ...(await sentinel.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', name)), 1)
+  sentinel.disconnect()
+  return new Redis({ sentinels: nodes, name: '7000', db: 2 })
+}
+
 const cluster = (bed) => bed.ask(`cluster 1 --requirepass "${password}"`)
 const socketPath = async (bed) => (await bed.ask('unix')).slice('unix://'.length)
 const login = { username: 'app', password }
@@ -64,6 +72,7 @@ const kinds = {
   'ioredis: client certificates': (bed, t) => withTls(bed, t, 'yes').then(({ url, tls }) => new Redis({ ...addressOf(url), tls })),
   'ioredis: no verification': async (bed, t) => new Redis((await withTls(bed, t)).url, { tls: { rejectUnauthorized: false } }),
   'ioredis: sentinels': (bed) => sentinels(bed).then(({ nodes, name }) => new Redis({ sentinels: nodes, name, db: 1 })),
+  'ioredis: a primary with a numeric name': numericPrimary,
   'ioredis: a cluster': async (bed) => new Cluster([addressOf(await cluster(bed))], { redisOptions: { password } }),
   "ioredis: a password in a cluster node's URL": async (bed) => new Cluster([withLogin(await cluster(bed))]),
   'node-redis: a URL': async (bed) => createClient({ url: `${withLogin(await withUser(bed), 'app')}/3` }),

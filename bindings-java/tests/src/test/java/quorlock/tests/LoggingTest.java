@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.logging.Handler;
 import java.util.logging.Level;
@@ -29,6 +30,33 @@ class LoggingTest extends ServerTest {
                 System.out.println("working");
                 return new CompletableFuture<>();
             }).join();
+        }
+    }
+
+    /** It never uses its client, so it looks up no host. */
+    static final class RepeatedScheme {
+        private RepeatedScheme() {}
+
+        public static void main(String[] args) throws InterruptedException {
+            CountDownLatch warned = new CountDownLatch(1);
+            Logger logger = Logger.getLogger("quorlock");
+            logger.setFilter(record -> {
+                System.out.println(record.getLevel() + " " + record.getMessage());
+                warned.countDown();
+                return false;
+            });
+            Client client = Client.create("zk://127.0.0.1:1,zk://127.0.0.1:2");
+            warned.await();
+            client.close();
+            logger.setFilter(null);
+        }
+    }
+
+    @Test
+    void theFirstClientWarnsOfARepeatedZooKeeperScheme() throws Exception {
+        try (Jvm jvm = Jvm.run(List.of(), RepeatedScheme.class)) {
+            String output = jvm.awaitExit(0);
+            assertTrue(output.contains("WARNING the URL repeats its scheme"), output);
         }
     }
 
