@@ -1,7 +1,7 @@
 'use strict'
 // Loads a native library by its specifier. Bundlers copy the libraries that are named here, and skip missing ones because of the `try`. A
 // bundler without a loader for `.node` files prints the line, so its comment hints at the fix. `imports` in package.json redirects webpack
-// to webpack.js, and Vite and Turbopack, which would fail here, to outside.js.
+// to webpack.js, and Vite and Turbopack, which would fail here, to traced.js.
 /** @param {string} place */
 module.exports = (place) => {
   try {

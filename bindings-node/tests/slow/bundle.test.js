@@ -8,6 +8,7 @@ const { join } = require('node:path')
 const test = require('node:test')
 const { promisify } = require('node:util')
 const webpack = require('webpack')
+const { version } = require('../../package.json')
 const { package_, testbed } = require('../helpers.js')
 
 const esbuild = join(package_, 'node_modules', '.bin', 'esbuild')
@@ -24,7 +25,7 @@ function project(t, asPackage) {
     const name = library.replace(/\.node$/, '').replace('.', '-')
     const own = join(folder, 'node_modules', name)
     mkdirSync(own)
-    writeFileSync(join(own, 'package.json'), JSON.stringify({ name, version: '0.1.0', main: library }))
+    writeFileSync(join(own, 'package.json'), JSON.stringify({ name, version, main: library }))
     renameSync(join(installed, library), join(own, library))
   }
   writeFileSync(join(folder, 'app.mjs'), `
@@ -152,6 +153,13 @@ test('the library is found in an installed package that has lost its manifest, a
   const { deployed } = bundle(t, folder, 'cjs', '--conditions=production')
   cpSync(join(package_, library), join(deployed, 'node_modules', 'quorlock', library))
   works(run(deployed, bed.urls[0]))
+})
+
+test('the library is found if Node itself runs with the conditions of a bundler', async (t) => {
+  const [bed, folder] = [await testbed(t), project(t, true)]
+  for (const condition of ['production', 'development']) {
+    works(spawnSync(process.execPath, [`--conditions=${condition}`, 'app.mjs', bed.urls[0]], { cwd: folder, encoding: 'utf8' }))
+  }
 })
 
 test('two copies of the package recognize the same errors', (t) => {
