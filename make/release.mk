@@ -1,12 +1,13 @@
 # Builds the packages to publish, for every Linux target.
 
 PACKAGES := $(TARGET)/packages
-VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
 LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
 GNU = $(findstring gnu,$(TRIPLE))
 # If this is empty, `make linux` skips the wheel for Python 3.14t.
 FREE_THREADED ?= 1
+
+linux sources npm-packages java-packages command-archive checksums: | $(PACKAGES)/.version-$(VERSION)
 
 # zig provides the linker and the C library for every Linux target. The version of cargo-zigbuild is the one that maturin embeds.
 # Two parts of `make test-all` may ask for it, or for a Rust target, concurrently.
@@ -44,10 +45,9 @@ sources: $(TOOLS)/.made ## build the source packages: sdist and crate
 .PHONY: npm-packages
 npm-packages: ## pack the npm packages of the platforms that `make linux` has built
 	cp LICENSE-* bindings-node
-	@mkdir -p $(PACKAGES)
 	cd bindings-node && npm pack --silent --ignore-scripts --pack-destination $(abspath $(PACKAGES))
-	QUORLOCK_PROFILE=$(PROFILE) node bindings-node/platforms.js $(PACKAGES)/quorlock-*.tgz $(PACKAGES)/npm
-	rm $(PACKAGES)/quorlock-*.tgz
+	QUORLOCK_PROFILE=$(PROFILE) node bindings-node/platforms.js $(PACKAGES)/quorlock-$(VERSION).tgz $(PACKAGES)/npm
+	rm $(PACKAGES)/quorlock-$(VERSION).tgz
 
 # This links musl, because a static glibc crashes in the NSS modules of another version.
 PROCESSOR = $(firstword $(subst -, ,$(TRIPLE)))
