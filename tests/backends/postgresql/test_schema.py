@@ -53,9 +53,9 @@ def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, poo
     assert client.acquire("job", wait=0).release()
 
 
-@pytest.mark.parametrize("stored_format", [5, 6])
+@pytest.mark.parametrize("stored_format", [5, 6, 7])
 def test_the_callers_of_a_released_format_share_the_queue_with_this_version(server, url, drop_schema, connect, pool, stack, stored_format):
-    """Format 5 has schema version 4, and format 6 has version 6."""
+    """Format 5 has schema version 4, and the later formats have the version of their number."""
     server.sql((ROOT / f"tests/formats/{stored_format}/postgresql.sql").read_text())
     server.sql(GRANTS.format("app"))
     holder, waiter, leaver = "1" * 73, "2" * 73, "2" * 72 + "3"
@@ -75,8 +75,8 @@ def test_the_callers_of_a_released_format_share_the_queue_with_this_version(serv
     eventually(lambda: client.inspect("job").waiters == 3)
     # An administrator's client upgrades the schema, if there is a later version.
     assert connect(server.url_of("admin")).inspect("job").holder.label == "old"
-    # Format 6 leaves the queue with a ticket of -1, and format 5 with a release.
-    assert not (take(leaver, ticket=-1) if stored_format == 6 else release(leaver))
+    # Format 5 leaves the queue with a release, and the later ones with a ticket of -1.
+    assert not (take(leaver, ticket=-1) if stored_format >= 6 else release(leaver))
     assert client.inspect("job").waiters == 2
     assert release(holder)
     second = int(take(waiter))
