@@ -11,10 +11,10 @@ from bed import ROOT
 
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 BUILT_AT, PULLED_AT = 1_700_000_000, 1_700_000_100
-DIST = ["quorlock", "quorlock-0.0.1.jar", "quorlock-shedlock-0.0.1-javadoc.jar", "quorlock-0.0.1.tgz", "quorlock-0.0.1-x86_64-unknown-linux-gnu.tar.gz"]
+DIST = ["quorlock", "quorlock-0.0.1.jar", "quorlock-shedlock-0.0.1-javadoc.jar", "quorlock-0.0.1.tgz", "quorlock-0.0.1-x86_64.tar.gz"]
 DIST += ["quorlock-0.0.1-cp311-abi3-manylinux_2_34_x86_64.whl", "free-threaded/quorlock-0.0.1-cp314-cp314t-manylinux_2_34_x86_64.whl"]
-PACKAGES = ["SHA256SUMS", "quorlock-0.0.1.tgz", "npm/scope-quorlock-darwin-x64-0.0.1.tgz", "python/quorlock-0.0.1.tar.gz", "rust/quorlock-0.0.1.crate"]
-PACKAGES += ["python/quorlock-0.0.1-cp311-abi3-win_amd64.whl", "java/quorlock-0.0.1.jar", "java/quorlock-parent-0.0.1.pom", "cli/quorlock-cli-0.0.1.tar.gz"]
+PACKAGES = ["SHA256SUMS", "quorlock-0.0.1.tgz", "npm/scope-quorlock-x64-0.0.1.tgz", "python/quorlock-0.0.1.tar.gz", "rust/quorlock-0.0.1.crate"]
+PACKAGES += ["python/quorlock-0.0.1-win_amd64.whl", "java/quorlock-0.0.1.jar", "java/quorlock-parent-0.0.1.pom", "cli/quorlock-cli-0.0.1.tar.gz"]
 LIBRARIES = ["bindings-node/quorlock.linux-x64-musl.node", "target/x86_64-pc-windows-msvc/ci/quorlock_node.dll"]
 LIBRARIES += [f"target/aarch64-unknown-linux-gnu/ci/libquorlock_{binding}.so" for binding in ("node", "java")]
 
@@ -71,6 +71,7 @@ def test_an_old_addon_is_not_packed_as_this_version(clone):
     create(clone, [*LIBRARIES, "target/packages/quorlock-0.0.1.tgz"], BUILT_AT)
     create(clone, ["target/x86_64-unknown-linux-gnu/ci/libquorlock_node.so"], PULLED_AT + 1)
     make(clone, "npm-packages")
-    assert sorted(path.name for path in clone.glob("target/packages/**/*.tgz")) == [f"quorlock-{VERSION}.tgz", f"quorlock-linux-x64-gnu-{VERSION}.tgz"]
+    packed = {path.name for path in clone.glob("target/packages/**/*.tgz")}
+    assert packed == {f"quorlock-{VERSION}.tgz", f"quorlock-linux-x64-gnu-{VERSION}.tgz"}
     with tarfile.open(clone / f"target/packages/npm/quorlock-{VERSION}.tgz") as tarball:
         assert not [name for name in tarball.getnames() if name.endswith(".node")]
