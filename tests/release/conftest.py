@@ -1,10 +1,13 @@
 """The fixtures of the release rehearsal. build.sh has built its packages."""
 
+import contextlib
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from bed import Bed
+from project import Project
 from rehearsal import PACKAGES, Rehearsal, new_signing_key
 
 
@@ -40,3 +43,15 @@ def packages(tmp_path: Path) -> Iterator[Path]:
     """A copy of the packages that a test may damage."""
     yield shutil.copytree(PACKAGES, tmp_path / "packages")
     shutil.rmtree(tmp_path / "packages")
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Iterator[Project]:
+    tools, folder = tmp_path / "bin", tmp_path / "project"
+    tools.mkdir()
+    folder.mkdir()
+    for name in ("sh", "echo", "env", "sha256sum"):
+        (tools / name).symlink_to(shutil.which(name))
+    with contextlib.closing(Bed()) as bed:
+        yield Project(folder, tools, bed.server())
+    shutil.rmtree(folder)

@@ -1,67 +1,15 @@
 """Each published package installs by name into an empty project, and runs README's example on the oldest supported runtime."""
 
-import contextlib
 import json
 import os
 import re
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from bed import ROOT, Bed
-from rehearsal import NEW_NODE, NODE_MODULES, SETTINGS, VERSION, WORK, Rehearsal, run, search_path
-
-OLDEST = ROOT / "target/oldest"
-BUILD = WORK / "tree/target"
-
-
-class Project:
-    """An empty folder, and a PATH without a Rust or C compiler."""
-
-    def __init__(self, folder: Path, tools: Path, url: str) -> None:
-        self.folder = folder
-        self.url = url
-        self.env = {name: value for name, value in os.environ.items() if not name.startswith(("PYO3_", "CARGO_TARGET_DIR", "PIP_"))}
-        self.env |= {"PATH": str(tools), "PIP_CONFIG_FILE": os.devnull, "npm_config_cache": str(folder / ".npm")}
-
-    def use(self, *folders: object) -> None:
-        self.env["PATH"] = search_path(*folders, self.env["PATH"])
-
-    def run(self, *command: object) -> str:
-        return run(*command, cwd=self.folder, env=self.env)
-
-    def write(self, name: str, text: str) -> str:
-        (self.folder / name).write_text(text)
-        return name
-
-    def example(self, language: str, name: str) -> str:
-        code = re.search(rf"^```{language}\b.*?\n(.*?)^```", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
-        assert "redis://localhost" in code
-        return self.write(name, code.replace("redis://localhost", self.url))
-
-    def acquires(self, *command: object) -> None:
-        assert re.fullmatch(r"lock acquired, fencing token \d+\n", self.run(*command))
-
-    def runs_a_job(self, command: object) -> None:
-        assert self.run(command, "run", "backup", "--url", self.url, "--", "echo", "one machine at a time") == "one machine at a time\n"
-
-
-@pytest.fixture
-def project(tmp_path: Path) -> Iterator[Project]:
-    tools, folder = tmp_path / "bin", tmp_path / "project"
-    tools.mkdir()
-    folder.mkdir()
-    for name in ("sh", "echo", "env", "sha256sum"):
-        (tools / name).symlink_to(shutil.which(name))
-    with contextlib.closing(Bed()) as bed:
-        yield Project(folder, tools, bed.server())
-    shutil.rmtree(folder)
-
-
-def use_oldest_rust(project: Project, target: Path) -> None:
-    project.use(OLDEST / "rust/bin", os.environ["PATH"])
-    project.env["CARGO_TARGET_DIR"] = str(target)
+from bed import ROOT
+from project import BUILD, OLDEST, Project, copy_compiled_dependencies, use_oldest_rust
+from rehearsal import NEW_NODE, NODE_MODULES, SETTINGS, VERSION, WORK, Rehearsal, run
 
 
 def pip_install(project: Project, released: Rehearsal, *options: str) -> None:
@@ -80,9 +28,8 @@ def test_the_sdist(project: Project, released: Rehearsal) -> None:
     # The registry has only quorlock, so the build's own requirement comes from the usual one.
     maturin = re.search(r"maturin==[\d.]+", (ROOT / "bindings-python/pyproject.toml").read_text())[0]
     run(project.folder / "venv/bin/pip", "install", maturin)
-    # Reuse the compiled dependencies in a copy, or cargo would mistake this build for the workspace's own.
     target = project.folder / "target"
-    shutil.copytree(BUILD / "ci", target / "ci", ignore=shutil.ignore_patterns("incremental", "*quorlock*", "workspace?hack*"))
+    copy_compiled_dependencies(target)
     use_oldest_rust(project, target)
     project.use(project.folder / "venv/bin")
     project.env["MATURIN_PEP517_ARGS"] = "--profile ci"
