@@ -57,6 +57,14 @@ def test_only_the_old_packages_of_that_folder_and_the_old_libraries_are_deleted(
     assert all(path.exists() for path in kept)
 
 
+def test_a_later_build_into_a_new_folder_keeps_the_libraries(clone):
+    """Other tests may be using them. cargo leaves a library's time unchanged unless it links it again."""
+    make(clone, f"target/dist/ci/.version-{VERSION}")
+    libraries = create(clone, LIBRARIES, BUILT_AT)
+    make(clone, f"target/packages/.version-{VERSION}")
+    assert all(path.exists() for path in libraries)
+
+
 def test_every_target_that_writes_a_package_deletes_the_old_ones_first(clone):
     for folder, targets in {
         "target/dist/ci": "wheel wheel-free-threaded npm jar cli dist",
