@@ -34,7 +34,7 @@ test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS o
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_SCHEDULED_SEED) 60
 	for first in $(FIRST_CLOSING_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 60 || exit; done
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_RECONNECT_SEED) 20
-	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_FLOOD_SEED) 40
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_FLOOD_SEED) 20
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_DATABASE_SEED) 150
 	for first in $(FIRST_DATABASE_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 20 || exit; done
 

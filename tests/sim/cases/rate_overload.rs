@@ -102,9 +102,9 @@ fn granted(servers: Servers, kind: Kind, state: State, load: u64, periods: u64) 
     count.into_inner().unwrap()
 }
 
-fn assert_holds_its_rate(kinds: &[Kind], states: &[State], loads: &[u64], periods: u64) {
+fn assert_holds_its_rate(kinds: &[Kind], states: &[State], load: u64, periods: u64) {
     let mut misses = Vec::new();
-    for (&kind, &load) in kinds.iter().flat_map(|kind| loads.iter().map(move |load| (kind, load))) {
+    for &kind in kinds {
         let on_one_server = granted(Single, kind, Healthy, load, periods);
         assert!(on_one_server as u64 * 100 >= 80 * LIMIT * periods, "{kind:?} on one server: {on_one_server}");
         for &state in states {
@@ -120,7 +120,7 @@ fn assert_holds_its_rate(kinds: &[Kind], states: &[State], loads: &[u64], period
 
 #[test]
 fn an_overloaded_limit_holds_its_rate_after_a_rolling_restart() {
-    assert_holds_its_rate(&[Bucket], &[Restarted], &[20], 6);
+    assert_holds_its_rate(&[Bucket], &[Restarted], 20, 6);
 }
 
 #[test]
@@ -218,17 +218,20 @@ mod slow {
 
     #[test]
     fn an_overloaded_bucket_holds_its_rate() {
-        assert_holds_its_rate(&[Bucket], &STATES, &[4, 50], 12);
+        assert_holds_its_rate(&[Bucket], &STATES, 4, 40);
+        assert_holds_its_rate(&[Bucket], &STATES, 50, 12);
     }
 
     #[test]
     fn an_overloaded_strict_limit_holds_its_rate() {
-        assert_holds_its_rate(&[Strict], &STATES, &[4, 50], 12);
+        // Its tokens pass in groups of five, so at a low load a short run gains or loses a whole group.
+        assert_holds_its_rate(&[Strict], &STATES, 4, 40);
+        assert_holds_its_rate(&[Strict], &STATES, 50, 12);
     }
 
     #[test]
     fn other_overloaded_limits_hold_their_rates() {
         let kinds = [BurstOfOne, Batched, TwoBuckets, StrictAndBucket, WaitingBucket, WaitingStrict];
-        assert_holds_its_rate(&kinds, &[Healthy, Restarted], &[20], 12);
+        assert_holds_its_rate(&kinds, &[Healthy, Restarted], 20, 12);
     }
 }
