@@ -89,7 +89,8 @@ test('a result that JSON empties is stored as before, with one warning', async (
   assert.deepEqual([warned('whole').length, warned('codec').length], [1, 1])
 
   const converted = Object.assign(new Map([['a', 1]]), { toJSON: () => ({ a: 1 }) })
-  const intact = [{}, [], Object.create(null), new Map(), new Set(), new (class Empty { a })(), new Date(0), Buffer.from('a'), Object(1), converted]
+  const tagged = new (class { id = 1; [Symbol.toStringTag] = 'File'; get size() { throw new Error('not loaded') } })()
+  const intact = [tagged, {}, [], Object.create(null), new Map(), new Set(), new (class Empty { a })(), new Date(0), Buffer.from('a'), Object(1), converted]
   assert.deepEqual(await a.runOnce('intact', { keep }, () => intact), JSON.parse(JSON.stringify(intact)))
   assert.deepEqual(warned('intact'), [])
 })

@@ -20,6 +20,7 @@ const values = {
   function: (valid) => () => valid,
   generatorFunction: () => function* () { yield 'a' },
   generator: () => (function* () { yield 'a' })(),
+  iterator: () => new Set(['a']).values(),
   asyncGenerator: () => (async function* () { yield 'a' })(),
   Map: () => new Map([['ttl', 1]]),
   Set: () => new Set(['a']),
@@ -36,13 +37,13 @@ const values = {
 }
 
 // What these have is not in their properties, so they look like an object without options.
-const OPAQUE = ['promise', 'thenable', 'generator', 'asyncGenerator', 'Map', 'Set']
+const OPAQUE = ['promise', 'thenable', 'generator', 'iterator', 'asyncGenerator', 'Map', 'Set']
 
 function wrongFor(type) {
   if (type === 'any') return []
   if (type === 'settings' || type === 'scripts') return OPAQUE
   const allowed = type.replace(/\(\(.*\)/, 'function | generatorFunction').replace(/Readonly<Record.*>/, 'object').replace(/'\w+'/g, 'string').split(' | ')
-  return Object.keys(values).filter((kind) => !allowed.includes(kind))
+  return Object.keys(values).filter((kind) => !allowed.includes(kind === 'iterator' ? 'generator' : kind))
 }
 
 // Each wrong call, as its title, the parameter that is wrong, and a function that replaces it among valid arguments.
