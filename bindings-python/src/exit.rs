@@ -18,10 +18,10 @@ impl Exit {
         Ok(Exit { normal, interrupted, method_type: py.import("types")?.getattr("MethodType")?.unbind() })
     }
 
-    /// Binds the method to an instance, as a function does.
+    /// Binds the method to an instance, as a function does. The class itself has the plain function.
     fn __get__(this: Bound<'_, Self>, instance: Bound<'_, PyAny>, _owner: Bound<'_, PyAny>) -> PyResult<Py<PyAny>> {
         if instance.is_none() {
-            return Ok(this.into_any().unbind());
+            return Ok(this.get().normal.clone_ref(this.py()));
         }
         this.get().method_type.call1(this.py(), (&this, instance))
     }

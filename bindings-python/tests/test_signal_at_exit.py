@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 import functools
 import inspect
+import pickle
 import signal
 import sqlite3
+from unittest import mock
 
 import pytest
 
-from quorlock import AsyncClient, ClosedError, Lock, sql
+from quorlock import AsyncClient, AsyncLease, AsyncLock, Client, ClosedError, Lease, Lock, sql
 
 
 class TimeLimit(BaseException):
@@ -119,3 +121,43 @@ def test_exit_still_works_as_a_method(client):
     lease = lock.__enter__()
     Lock.__exit__(lock, exc_type=None, exc=None, traceback=None)
     assert not lease.held
+
+
+@pytest.mark.parametrize("cls", [Client, Lock, Lease, AsyncClient, AsyncLock, AsyncLease])
+def test_exit_can_be_inspected_as_a_function(cls):
+    is_async = cls.__name__.startswith("Async")
+    name = "__aexit__" if is_async else "__exit__"
+    for method in (getattr(cls, name), vars(cls)[name], vars(cls)[name].__get__(object())):
+        assert inspect.iscoroutinefunction(method) == is_async
+        assert inspect.getfullargspec(method).args == ["self", "exc_type", "exc", "traceback"]
+    assert pickle.loads(pickle.dumps(getattr(cls, name))) is getattr(cls, name)
+
+
+@pytest.mark.parametrize("autospec", [None, True])
+def test_exit_can_be_patched(client, url, autospec):
+    with mock.patch.object(Client, "__exit__", autospec=autospec) as patched, client:
+        pass
+    patched.assert_called_once()
+
+    async def main():
+        async with AsyncClient(url) as client:
+            with mock.patch.object(AsyncClient, "__aexit__", autospec=autospec) as patched:
+                async with client:
+                    pass
+            patched.assert_awaited_once()
+
+    asyncio.run(main())
+    _kept = block(client)
+    with pytest.raises(ClosedError):
+        client.acquire("a")
+
+
+@pytest.mark.parametrize("cls", [AsyncClient, AsyncLock, AsyncLease])
+def test_a_mock_of_an_asyncio_class_can_be_entered(cls):
+    async def main():
+        for manager in (mock.create_autospec(cls, instance=True), mock.MagicMock(spec=cls), mock.AsyncMock(spec=cls)):
+            async with manager:
+                pass
+            manager.__aexit__.assert_awaited_once()
+
+    asyncio.run(main())

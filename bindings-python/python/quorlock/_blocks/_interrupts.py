@@ -7,7 +7,7 @@ Python runs handlers at calls, but not after an operator such as NumPy's `a @ b`
 import functools
 import inspect
 from collections.abc import Callable
-from types import FrameType
+from types import FrameType, FunctionType
 from typing import Any, TypeVar, cast
 
 from .. import _quorlock
@@ -18,6 +18,11 @@ F = TypeVar("F", bound=Callable[..., Any])
 class _Exit(_quorlock.Exit):
     # Python evaluates this attribute at each call, and then calls its value.
     __call__: Any = _quorlock.Exit.function
+    # `inspect` and `unittest.mock` must see the function, or a mock of an asyncio class could not be entered.
+    __class__: Any = FunctionType
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(vars(self)["__wrapped__"], name)
 
 
 def signal_safe(method: F) -> F:
