@@ -112,7 +112,10 @@ fn a_client_certificate_is_sent_from_a_file_or_a_string() {
     assert!(refusal_message(&url, stranger).contains("rejected the certificate in client_cert"));
 
     let error = Client::with_options(&*url, with(cert, Some(certificates.text("server.key")))).err().unwrap();
-    assert_eq!(error.message(), "client_cert = (not shown): does not match client_key");
+    assert_eq!(
+        error.message(),
+        "client_cert = (not shown): does not match client_key, or does not list the client's certificate first"
+    );
 }
 
 #[test]

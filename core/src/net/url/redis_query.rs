@@ -7,8 +7,7 @@ use super::common::{Reason, UNESCAPED};
 use crate::error::mask::password_start;
 use url::form_urlencoded;
 
-pub(super) const SENTINEL_SYNTAX: &str =
-    "must name the sentinels and their primary in one URL: write redis+sentinel://s1,s2/NAME";
+pub(super) const SENTINEL_SYNTAX: &str = "must name the sentinels and their primary in one URL: write redis+sentinel://s1,s2/NAME, or /NAME/0 if it is a number";
 const NO_VERIFY_HINT: &str =
     "pass your own certificate as ca_file, or turn verification off with the option tls_verify";
 
