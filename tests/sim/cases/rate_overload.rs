@@ -17,6 +17,8 @@ enum Kind {
     Bucket,
     Strict,
     BurstOfOne,
+    /// The same rate, stated for 60 periods, with a burst of two.
+    LongPeriod,
     Batched,
     TwoBuckets,
     StrictAndBucket,
@@ -39,7 +41,9 @@ use State::*;
 
 fn limit_of(client: &Process, kind: Kind, per: Duration) -> RateLimit {
     let (burst, batch) = ((kind == BurstOfOne).then_some(1), (kind == Batched).then_some(3));
-    let first = client.rate_limit("a", Rate { limit: LIMIT, per, burst, batch }).unwrap();
+    let rate = Rate { limit: LIMIT, per, burst, batch };
+    let rate = if kind == LongPeriod { Rate { limit: 60 * LIMIT, per: 60 * per, burst: Some(2), batch } } else { rate };
+    let first = client.rate_limit("a", rate).unwrap();
     let first = if matches!(kind, Strict | StrictAndBucket | WaitingStrict) { first.strict().unwrap() } else { first };
     let second = client.rate_limit("b", Rate { limit: 3 * LIMIT, per, ..Rate::default() }).unwrap();
     if matches!(kind, TwoBuckets | StrictAndBucket) { first.plus(&second, 2).unwrap() } else { first }
@@ -231,7 +235,7 @@ mod slow {
 
     #[test]
     fn other_overloaded_limits_hold_their_rates() {
-        let kinds = [BurstOfOne, Batched, TwoBuckets, StrictAndBucket, WaitingBucket, WaitingStrict];
+        let kinds = [BurstOfOne, LongPeriod, Batched, TwoBuckets, StrictAndBucket, WaitingBucket, WaitingStrict];
         assert_holds_its_rate(&kinds, &[Healthy, Restarted], 20, 12);
     }
 }

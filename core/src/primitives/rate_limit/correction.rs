@@ -54,7 +54,9 @@ pub(super) fn correct_outvoted(
         return;
     }
     let (process, backends, parts) = (client.process, client.backends.clone(), parts.to_vec());
-    let period = parts.iter().map(|part| part.rate.per).max().unwrap_or_default();
+    // Used tokens matter only until they have refilled, which takes less than a period for a small burst.
+    let refill_time = |Part { rate, .. }: &Part| rate.time_for(rate.capacity() as f64).min(rate.per);
+    let period = parts.iter().map(refill_time).max().unwrap_or_default();
     process.spawn(async move {
         loop {
             for (server, backend) in backends.iter().enumerate() {
