@@ -31,6 +31,7 @@ KINDS = {
     "set": {"lazy": "selectin", "collection_class": set},
     "dict": {"lazy": "selectin", "collection_class": orm.attribute_keyed_dict("id")},
 }
+CASCADING = {"lazy": "selectin", "cascade": "all, delete-orphan"}
 STARTS = "created the cart", "read one line"
 STEPS = "add", "append", "delete", "insert", "flush", "query", "await", "read"
 MORE_STEPS = "link", "unlink", "expire", "refresh", "savepoint"
@@ -47,7 +48,7 @@ def models(kind):
 
     cart = orm.relationship(f"Cart_{kind}", back_populates="lines", lazy="selectin")
     line = model("Line", "line", cart_id=sa.Column(sa.ForeignKey("cart.id")), price=sa.Column(sa.Integer), cart=cart)
-    return model("Cart", "cart", total=sa.Column(sa.Integer), lines=orm.relationship(line, back_populates="cart", **KINDS[kind])), line
+    return model("Cart", "cart", total=sa.Column(sa.Integer), lines=orm.relationship(line, back_populates="cart", **KINDS.get(kind, CASCADING))), line
 
 
 def prices(lines):
@@ -232,20 +233,79 @@ def test_a_copy_has_the_items_and_after_the_block_so_has_vars(kind, clone, with_
     with_cart(body, kind)
 
 
-@pytest.mark.parametrize("how", ["merge", "add"])
-def test_a_copy_in_another_session_loads_its_own_items(how, with_cart):
+@pytest.mark.parametrize("how", ["merge", "merge a pickle", "add a pickle"])
+def test_a_copy_in_another_session_has_its_own_items(how, with_cart):
     async def body(program, fenced):
         async with fenced(), AsyncSession(program.session.bind) as session:
-            if how == "merge":
-                cart = await session.merge(program.cart, load=False)
+            cart = program.cart if how == "merge" else pickle.loads(pickle.dumps(program.cart))
+            if how == "add a pickle":
+                session.add(cart)
             else:
-                session.add(cart := pickle.loads(pickle.dumps(program.cart)))
-            with pytest.raises(sa.exc.SQLAlchemyError, match="greenlet_spawn"):
-                prices(cart.lines)
+                cart = await session.merge(cart, load=False)
+            assert [(each.price, each in session) for each in cart.lines] == [(1, True)]
+            assert b"quorlock" not in pickle.dumps(cart)
             await session.close()
-            assert prices(program.cart.lines) == [1]
+            assert [(each.price, each in program.session) for each in program.cart.lines] == [(1, True)]
 
     with_cart(body)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("links", [False, True])
+def test_copies_have_the_items_and_leave_the_collection_unloaded(kind, links, with_cart):
+    async def body(program, fenced):
+        cart, expected = program.cart, [1, 10] if links else [1]
+        async with fenced():
+            if links:
+                await program.step("link")
+            stored = pickle.dumps(cart)
+            assert b"quorlock" not in stored
+            assert copy.deepcopy(vars(cart))["total"] == pickle.loads(pickle.dumps(vars(cart)))["total"] == 0
+            for each in copy.copy(cart), copy.deepcopy(cart), (loaded := pickle.loads(stored)):
+                assert prices(vars(each)["lines"]) == expected
+            history = sa.inspect(loaded).attrs.lines.history
+            assert (prices(history.unchanged), prices(history.added)) == ([1], expected[1:])
+            await program.step("add", 100)
+            await program.step("query")
+            assert prices(cart.lines) == [*expected, 100]
+
+    with_cart(body, kind)
+
+
+@pytest.mark.parametrize(("first", "expected"), [("", [1, 10]), ("flush", [1, 10]), ("delete", [10])])
+def test_adding_the_owner_inserts_an_item_that_a_backref_has_linked(first, expected, with_cart):
+    async def body(program, fenced):
+        async with fenced():
+            if first == "delete":
+                await program.step("delete")
+                await program.step("flush")
+            program.Line(id=10, price=10, cart=program.cart)
+            if first == "flush":
+                await program.step("flush")
+            program.session.add(program.cart)
+        assert sorted(await program.session.scalars(sa.text("SELECT price FROM line WHERE cart_id = 1"))) == expected
+
+    with_cart(body)
+
+
+@pytest.mark.parametrize("first", ["", "link", "query"])
+def test_del_deletes_the_items(first, with_cart):
+    async def body(program, fenced):
+        async with fenced():
+            await program.step(first)
+            del program.cart.lines
+        assert await program.session.scalar(sa.text("SELECT count(*) FROM line")) == 0
+
+    with_cart(body, "cascading")
+
+
+def test_expunge_cascades_to_the_items(with_cart):
+    async def body(program, fenced):
+        async with fenced():
+            program.session.expunge(program.cart)
+            assert [(each.price, each in program.session) for each in program.cart.lines] == [(1, False)]
+
+    with_cart(body, "cascading")
 
 
 @pytest.mark.parametrize("cause", ["rollback", "savepoint", "commit", "expire", "expire_all"])
