@@ -308,6 +308,24 @@ def test_expunge_cascades_to_the_items(with_cart):
     with_cart(body, "cascading")
 
 
+@pytest.mark.parametrize("name", ["before_flush", "before_execute", "after_execute"])
+@pytest.mark.parametrize("how", ["collection", "query"])
+def test_a_listener_can_load_the_items(name, how, with_cart):
+    async def body(program, fenced):
+        session, calls = program.session.sync_session, itertools.count()
+
+        def listener(*_):
+            if next(calls) == 0:
+                program.seen.append(prices(program.cart.lines if how == "collection" else session.scalars(sa.select(program.Line))))
+
+        async with fenced():
+            sa.event.listen(session if name == "before_flush" else (await program.session.connection()).sync_connection, name, listener)
+            program.cart.total = 1
+        assert program.seen == [[1]]
+
+    with_cart(body)
+
+
 @pytest.mark.parametrize("cause", ["rollback", "savepoint", "commit", "expire", "expire_all"])
 def test_an_expired_collection_does_not_return(cause, with_cart):
     async def body(program, fenced):
