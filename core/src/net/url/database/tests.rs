@@ -168,7 +168,7 @@ fn a_password_among_the_hosts_is_masked_and_the_other_hosts_stay() {
         ("host=h?pwd=s3,cret user=app dbname=shop", "h:5432, ***:5432"),
         ("postgres://app@a;Pwd=s3,cret,b:1,10.0.0.1/shop", "a;pwd=***:5432, ***:5432, b:1, 10.0.0.1:5432"),
         ("postgres://app@/shop?host=/run/pg;password=s3,cret", "/run/pg;password=***, ***:5432"),
-        ("host=/run/nopass=a,/run/pg user=app dbname=shop", "/run/nopass=***, /run/pg"),
+        ("host=/run/nopass=a,/run/pg user=app dbname=shop", "/run/nopass=***, /run/pg/.s.PGSQL.5432"),
     ] {
         assert_eq!(summary(text, &[]), format!("app: postgresql://{hosts} shop Prefer"), "{text}");
     }
