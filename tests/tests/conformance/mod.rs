@@ -52,7 +52,7 @@ mod every_version {
         atomic_invalid atomic_no_permission atomic_out_of_memory atomic_read_only atomic_replace atomic_replace_large
         atomic_reply_lost atomic_scripts_flushed atomic_server_frozen atomic_server_gone atomic_transaction
         atomic_transaction_commands atomic_transaction_conflict atomic_transfer atomic_ttl atomic_wrong_type_is_refused
-        mutual_exclusion_one_server password wait_in_order wait_in_order_on_a_quorum
+        atomic_eval fenced_reads mutual_exclusion_one_server password wait_in_order wait_in_order_on_a_quorum
     }
 }
 
@@ -89,7 +89,7 @@ mod slow {
 
             scenarios! {
                 ["cluster"]:
-                mutual_exclusion_one_server wait_in_order
+                atomic_eval fenced_reads mutual_exclusion_one_server wait_in_order
             }
         }
     }
