@@ -34,7 +34,7 @@ def test_a_future_is_refused_but_an_awaitable_cursor_is_read(bed, url, client, k
             await (task := asyncio.create_task(asyncio.sleep(0)))
             for atomic in (async_client.atomic(), client.atomic()):
                 with pytest.raises(InvalidArgumentError, match="items = Task: must not be a future"):
-                    await atomic.replace("k", kind, task)
+                    await atomic.replace("k", kind, task)  # type: ignore[arg-type]
 
     asyncio.run(main())
     assert bed.cmd(0, "EXISTS", "k") == 1

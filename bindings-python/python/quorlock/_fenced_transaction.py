@@ -92,6 +92,7 @@ async def _begin(adapter: Adapter, stack: AsyncExitStack) -> bool:
     return await adapter.begin(stack)
 
 
+@signal_safe
 class FencedTransaction(Generic[_Db]):
     """The context manager that `fenced_transaction` returns. It can be entered once."""
 
@@ -124,14 +125,12 @@ class FencedTransaction(Generic[_Db]):
     def __enter__(self) -> _Db:
         return complete(self._enter(is_async=False))
 
-    @signal_safe
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         complete(self.__aexit__(kind, error, traceback))
 
     async def __aenter__(self) -> _Db:
         return await self._enter(is_async=True)
 
-    @signal_safe
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         try:
             await self._adapter.call(self._block.end(error))

@@ -11,6 +11,7 @@ from ._blocks._interrupts import signal_safe
 from ._hosts._lazy_asyncio import asyncio
 
 
+@signal_safe
 class PendingLease(Coroutine[Any, Any, AsyncLease]):
     """A coroutine that returns a lease. `async with` awaits it and enters the lease."""
 
@@ -42,7 +43,6 @@ class PendingLease(Coroutine[Any, Any, AsyncLease]):
         self._lease = await self._coroutine
         return self._lease._enter(sys._getframe(1), asyncio.current_task())
 
-    @signal_safe
     async def __aexit__(self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None) -> None:
         await self._lease.__aexit__(exc_type, exc, traceback)
 

@@ -8,11 +8,11 @@ import functools
 import inspect
 from collections.abc import Callable
 from types import FrameType, FunctionType
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from .. import _quorlock
 
-F = TypeVar("F", bound=Callable[..., Any])
+C = TypeVar("C", bound=type)
 
 
 class _Exit(_quorlock.Exit):
@@ -25,9 +25,14 @@ class _Exit(_quorlock.Exit):
         return getattr(vars(self)["__wrapped__"], name)
 
 
-def signal_safe(method: F) -> F:
-    """Decorate an `__exit__` or `__aexit__` that never suppresses an exception."""
+def signal_safe(cls: C) -> C:
+    """Decorate a class whose own `__exit__` or `__aexit__` never suppresses an exception."""
+    for name in vars(cls).keys() & {"__exit__", "__aexit__"}:
+        setattr(cls, name, _wrap(vars(cls)[name]))
+    return cls
 
+
+def _wrap(method: Callable[..., Any]) -> object:
     def interrupted(interrupt: BaseException, manager: object, /, *_: object, **__: object) -> None:
         method(manager, type(interrupt), interrupt, interrupt.__traceback__)
         raise interrupt
@@ -36,7 +41,7 @@ def signal_safe(method: F) -> F:
         await method(manager, type(interrupt), interrupt, interrupt.__traceback__)
         raise interrupt
 
-    return cast(F, functools.update_wrapper(_Exit(method, interrupted_async if inspect.iscoroutinefunction(method) else interrupted), method))
+    return functools.update_wrapper(_Exit(method, interrupted_async if inspect.iscoroutinefunction(method) else interrupted), method)
 
 
 def caller_of(frame: FrameType) -> FrameType | None:
