@@ -9,7 +9,6 @@ import copyreg
 import weakref
 from contextlib import suppress
 from copy import deepcopy
-from functools import cache
 from typing import Any
 
 from greenlet import getcurrent  # type: ignore[import-untyped,unused-ignore]
@@ -21,6 +20,7 @@ SET_ASIDE = object()
 """Stands for such a collection among the reloaded attributes, so that no query replaces what the block has loaded itself."""
 
 _WITHOUT_LAZY_LOADER = "raise", "raise_on_sql", "noload", None
+_intercepted: set[object] = set()
 
 
 def set_aside(state: Any, had: list[str], reloaded: dict[str, object]) -> None:
@@ -43,9 +43,11 @@ def put_back(state: Any) -> None:
         loader.restore(state)
 
 
-@cache
 def _intercept(relationship: Any, attribute: Any) -> None:
     """Wrap what looks only at an object's `__dict__`, and has no event. Nothing changes for an object without a `_Loader`."""
+    if attribute in _intercepted:
+        return
+    _intercepted.add(attribute)
     merge, cascade, base = relationship.merge, relationship.cascade_iterator, type(attribute)
 
     def cascade_iterator(kind: str, state: Any, values: dict[str, object], *rest: Any) -> Any:
