@@ -79,7 +79,8 @@ pub(super) fn correct_outvoted(
 
 /// Returns what makes the server that sent `reply` count the granted tokens, if it does not already.
 ///
-/// A server that has `restarted` within the period may have forgotten the used tokens. It gets no refund, so denied requests use them up again.
+/// A server that has `restarted` within the refill time may have forgotten the used tokens. It gets no refund, so denied requests use
+/// them up again.
 fn correction(grant: Grant, reply: &RateReply, restarted: bool) -> Option<Correction> {
     // A malformed reply may claim any number.
     let (granted, counted) = (grant.taken.min(grant.max), reply.taken.min(grant.max));
