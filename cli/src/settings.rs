@@ -6,7 +6,7 @@
 use crate::exit::{self, Failure};
 use crate::time;
 use clap::Args;
-use quorlock::{Client, ClientOptions};
+use quorlock::{Client, ClientOptions, bridge::password_start};
 use std::env::VarError;
 use std::fmt::Display;
 use std::time::Duration;
@@ -192,8 +192,7 @@ impl Settings {
 
 /// Whether this may be a URL with a password, or a private key.
 pub(crate) fn may_be_secret(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    ["://", "-----begin", "password=", "passwd=", "pass=", "pwd="].iter().any(|mark| text.contains(mark))
+    text.contains("://") || text.to_ascii_lowercase().contains("-----begin") || password_start(text).is_some()
 }
 
 fn quoted(text: &str) -> String {

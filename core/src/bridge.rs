@@ -25,6 +25,7 @@ use std::time::Duration;
 
 pub use crate::backend::checks::Finding;
 pub use crate::backend::registration::language;
+pub use crate::error::mask::password_start;
 pub use crate::error::option_names::camel_case_options;
 pub use crate::lease::handle::early_release::OpenTransaction;
 pub use crate::lease::handle::shared::SharedLease;

@@ -36,6 +36,12 @@ def test_a_usage_error_is_explained_without_showing_secrets(cli, words, expected
     assert expected in printed and "s3cret" not in printed
 
 
+@pytest.mark.parametrize("name", ["password=", "PWD=", "password = ", "Passwd ="])
+def test_a_connection_string_in_place_of_a_file_is_not_shown(cli, name):
+    printed = cli("ping", "--url-file", f"host=127.0.0.1 {name}s3cret").exits(64).err
+    assert "(not shown)" in printed and "s3cret" not in printed
+
+
 @each_build
 def test_every_subcommand_has_help_and_completion_works(cli, start):
     assert "QUORLOCK_URL" in cli("ping", QUORLOCK_URL=None).exits(64).err

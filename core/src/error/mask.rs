@@ -6,7 +6,7 @@
 pub(crate) const MASK: &str = "***";
 
 /// Returns the offset after the first `password=` in `text`, in any of its usual spellings.
-pub(crate) fn password_start(text: &str) -> Option<usize> {
+pub fn password_start(text: &str) -> Option<usize> {
     let text = text.to_ascii_lowercase();
     let is_name = |before: &str| ["password", "passwd", "pass", "pwd"].iter().any(|name| before.ends_with(name));
     text.match_indices('=').find(|(at, _)| is_name(text[..*at].trim_end())).map(|(at, _)| at + 1)
