@@ -113,7 +113,7 @@ macro_rules! option_setters {
 
         /// Sets whether to verify the server's TLS certificate. By default, certificates are verified, except on PostgreSQL and
         /// MySQL. There, set this to true or use `sslmode=require`. With false, anybody on the network path can
-        /// impersonate the server.
+        /// impersonate the server. The option has no effect with `sslmode=disable`.
         pub fn tls_verify(mut self, tls_verify: bool) -> Self {
             self.options.tls_verify = Some(tls_verify);
             self
