@@ -63,13 +63,25 @@ breathe_default_project = "c"
 breathe_domain_by_extension = {"h": "c"}
 
 
+class Exit:
+    """Replaces the native wrapper of `__exit__`. As there, a class shows the wrapped method."""
+
+    function = None
+
+    def __init__(self, normal: object, interrupted: object) -> None:
+        self.normal = normal
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        return self.normal
+
+
 def import_python() -> None:
     """Imports the package, with the type stub in place of its native module."""
     native = ModuleType("quorlock._quorlock")
     stub = re.sub(r"^from \..*\n", "", (PYTHON / "quorlock/_quorlock.pyi").read_text(), flags=re.M)
     exec(compile(stub, "_quorlock.pyi", "exec", __future__.annotations.compiler_flag), native.__dict__)
-    # The stub declares its constants without values, and the package imports them.
-    vars(native).update(dict.fromkeys(native.__annotations__, 0), VERSION=version)
+    # The stub has no values and no bodies. Importing the package reads the constants and calls these two.
+    vars(native).update(dict.fromkeys(native.__annotations__, 0), VERSION=version, error_classes=dict, Exit=Exit)
     sys.modules[native.__name__] = native
     sys.path.insert(0, str(PYTHON))
     sys.dont_write_bytecode = True
