@@ -220,6 +220,18 @@ fn a_replica_has_800_ms_to_confirm() {
 }
 
 #[test]
+fn a_replica_that_is_70_ms_behind_confirms_by_default_but_not_within_a_server_timeout_of_50_ms() {
+    case(DnsName, async || {
+        let patient = client_with(|it| it.confirm_replicas(1)).await;
+        let impatient = client_with(|it| it.confirm_replicas(1).server_timeout(ms(50))).await;
+        server(0).stall_copies(ms(70));
+        assert!(takes(70..=75, patient.lock("a").try_acquire()).await.unwrap().is_some());
+        server(0).stall_copies(ms(70));
+        assert_fails(Unavailable, takes(40..=55, impatient.lock("b").try_acquire()).await);
+    });
+}
+
+#[test]
 fn a_large_value_gets_200_ms_more_per_megabyte() {
     case(Single, async || {
         let client = client_with(|it| it.server_timeout(ms(100))).await;

@@ -230,8 +230,13 @@ fn a_replica_that_is_70_ms_away_confirms_a_lock() {
     let lease = client(None).lock("a").wait(ms(10_000)).acquire().unwrap();
     assert!(replica.exists("lock:{a}") && lease.held());
 
-    assert!(client(Some(ms(50))).lock("b").try_acquire().is_err(), "an explicit timeout is a hard limit");
+    // A client that is paused past its timeout still accepts a confirmation, so the replica must not send one.
     replica.freeze();
+    let (mut monitor, impatient) = (primary.monitor(), client(Some(ms(50))));
+    assert_not_replicated("a lock", || impatient.lock("b").wait(ms(0)).acquire());
+    let wait = monitor.commands().into_iter().find(|seen| seen.args[0] == "WAIT").unwrap();
+    assert_eq!(wait.args, ["WAIT", "1", "40"], "an explicit timeout is a hard limit");
+
     let error = client(None).lock("c").try_acquire().unwrap_err();
     assert!(error.to_string().contains("raise server_timeout"), "{error}");
 }
