@@ -234,7 +234,7 @@ fn a_replica_that_is_70_ms_away_confirms_a_lock() {
     replica.freeze();
     let (mut monitor, impatient) = (primary.monitor(), client(Some(ms(50))));
     assert_not_replicated("a lock", || impatient.lock("b").wait(ms(0)).acquire());
-    let wait = monitor.commands().into_iter().find(|seen| seen.args[0] == "WAIT").unwrap();
+    let wait = monitor.commands().iter().find(|seen| seen.args[0] == "WAIT").unwrap();
     assert_eq!(wait.args, ["WAIT", "1", "40"], "an explicit timeout is a hard limit");
 
     let error = client(None).lock("c").try_acquire().unwrap_err();
