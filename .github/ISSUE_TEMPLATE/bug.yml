@@ -5,7 +5,7 @@ body:
     id: what
     attributes:
       label: What happened, and what did you expect?
-      description: Include the smallest program that shows it, if you have one.
+      description: Include the smallest program that shows it, if you have one. Remove passwords from everything that you paste.
     validations:
       required: true
   - type: input
@@ -44,6 +44,6 @@ body:
     attributes:
       label: Output of quorlock doctor
       description: >-
-        Run `quorlock doctor --url URL` with your program's URL. The command comes with the Python and Node.js packages, and as a static binary.
-        Its output has no password, but it does name your hosts.
+        Set `QUORLOCK_URL` to your program's URL, and run `quorlock doctor` with your program's options, such as `--restart-guard true`.
+        The command comes with the Python and Node.js packages, and as a static binary. Its output has no password, but it does name your hosts.
       render: text
