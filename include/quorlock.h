@@ -45,13 +45,13 @@
 #include <stdint.h>
 
 /** The version of this header. quorlock_version() returns that of the library. */
-#define QUORLOCK_VERSION "0.1.2"
+#define QUORLOCK_VERSION "0.1.3"
 /** The major version, which increases with breaking changes. */
 #define QUORLOCK_VERSION_MAJOR 0
 /** The minor version. */
 #define QUORLOCK_VERSION_MINOR 1
 /** The patch version. */
-#define QUORLOCK_VERSION_PATCH 2
+#define QUORLOCK_VERSION_PATCH 3
 
 
 /** Initializes a quorlock_lock_options with its defaults. */
