@@ -79,7 +79,8 @@ impl Field {
         }
         let text = self.shorten_names(text);
         let (and, list) = text.split_at(usize::from(text.starts_with('+')));
-        let items = list.split(',').map(|item| self.expand_wrapping_range(item).unwrap_or_else(|| item.to_owned()));
+        let rewrite = |item| self.expand_wrapping_range(item).or_else(|| self.end_weekday_step(item));
+        let items = list.split(',').map(|item| rewrite(item).unwrap_or_else(|| item.to_owned()));
         format!("{and}{}", items.collect::<Vec<_>>().join(","))
     }
 
@@ -108,6 +109,14 @@ impl Field {
         Some(values.map(|value| format!("{value}-{value}/{step}")).collect::<Vec<_>>().join(","))
     }
 
+    /// Writes a weekday's `1/2` as `1-7/2`, because most schedulers run such a step up to Sunday, and croner only up to Saturday.
+    /// Returns `None` for anything else. That includes croner's own `1/2L`, whose stored schedules must keep their ticks.
+    fn end_weekday_step(&self, item: &str) -> Option<String> {
+        let (start, step) = item.split_once('/').filter(|_| self.name == "weekday")?;
+        let start = self.value(start)?;
+        (step.contains('#') || !step.ends_with('l')).then(|| format!("{start}-7/{step}"))
+    }
+
     fn value(&self, text: &str) -> Option<u8> {
         let named = self.words.iter().zip(self.first..).find(|(name, _)| name[..3] == *text);
         named.map(|(_, value)| value).or_else(|| text.parse().ok())
@@ -125,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_and_wrapping_ranges_mean_the_same_as_their_plain_forms() {
+    fn long_names_weekday_steps_and_wrapping_ranges_mean_the_same_as_their_plain_forms() {
         let table = [
             ("0 3 * * sunday", "0 3 * * 0"),
             ("0 3 * * monday-friday", "0 3 * * 1-5"),
@@ -135,6 +144,9 @@ mod tests {
             ("0 3 * * friday-sunday", "0 3 * * 5-7"),
             ("0 3 * * 7-2", "0 3 * * 0-2"),
             ("0 3 * * sat-tue/2", "0 3 * * 6,1"),
+            ("0 3 * * 1/1", "0 3 * * 0-6"),
+            ("0 3 * * monday/2", "0 3 * * 1,3,5,0"),
+            ("0 3 * * sun/4,sat/1", "0 3 * * 0,4,6"),
             ("0 3 1-7 * +saturday-monday", "0 3 1-7 * +6,0,1"),
             ("0 22-6 * * *", "0 22,23,0-6 * * *"),
             ("0 12,21-4/2 * * *", "0 12,21,23,1,3 * * *"),

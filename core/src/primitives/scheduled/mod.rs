@@ -15,6 +15,8 @@ mod metrics;
 mod preview;
 mod progress;
 mod record;
+#[cfg(test)]
+mod recorded_ticks;
 mod run;
 mod schedule;
 mod start;
