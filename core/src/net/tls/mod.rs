@@ -1,5 +1,7 @@
 //! TLS for client connections: configuration, certificate verification, and reloading of certificate files.
 
+#[cfg(test)]
+mod client_hello;
 mod config;
 mod explain;
 mod reload;
