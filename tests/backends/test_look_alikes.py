@@ -38,6 +38,13 @@ class Dragonfly(Rewrites):
         link.server.sendall(message.replace(b"INFO\r\n$7\r\ndefault", b"INFO\r\n$7\r\nunknown"))
 
 
+class OldGarnet(Rewrites):
+    """Like Garnet up to 1.1.1, it replies to `INFO default` with an error."""
+
+    def on_request(self, link: Link, message: bytes) -> None:
+        link.server.sendall(message.replace(b"INFO\r\n$7\r\ndefault", b"TIME\r\n$7\r\ndefault"))
+
+
 def version_findings(report: Report) -> list[tuple[str, str]]:
     return [(it["status"], it["detail"]) for it in report.findings if it["check"] == "version"]
 
@@ -69,7 +76,7 @@ BUILD_FIELDS = rb"redis_git_sha1:.*\n.*\nredis_build_id:\w+"
 @pytest.mark.parametrize(
     ("kind", "name", "limit"),
     [
-        (Rewrites, b"garnet_version:1.0.46\r\nserver_name:garnet", "--lua-transaction-mode"),
+        (OldGarnet, b"garnet_version:1.0.46\r\nserver_name:garnet", "--lua-transaction-mode"),
         (Dragonfly, b"dragonfly_version:df-v1.30.3", "disable-atomicity"),
     ],
     ids=["Garnet", "Dragonfly"],
@@ -101,19 +108,21 @@ def test_tidb_is_unknown_except_at_read_committed(start: Start, start_server: Ca
     assert not version_findings(Report(start, "--url", tidb.url))
 
 
-@on_backends("mysql")
-def test_dolt_is_unknown(start: Start, server: Any) -> None:
-    with contextlib.closing(Rewrites(server, re.escape(server.sql("SELECT @@version_comment").encode()), b"Dolt")) as proxy:
-        assert_unknown(start, proxy.url, "stale token")
+@on_backends("postgresql")
+def test_yugabytedb_is_unknown_if_it_may_ignore_advisory_locks(start: Start, server: Any, stack: contextlib.ExitStack) -> None:
+    setting = "SELECT CASE $1 WHEN 'yb_silence_advisory_locks_not_supported_error' THEN 'off' END"
+    server.sql(f"CREATE SCHEMA yb AUTHORIZATION app; CREATE FUNCTION yb.current_setting(text, boolean) RETURNS text LANGUAGE sql AS $$ {setting} $$")
+    stack.callback(server.sql, "DROP SCHEMA yb CASCADE")
+    version = re.escape(server.sql("SHOW server_version").encode())
+    with contextlib.closing(Rewrites(server, version, b"15.2-YB-2025.2.2.1-b0")) as proxy:
+        assert_unknown(start, proxy.url, "yb_silence_advisory_locks_not_supported_error")
+        assert not version_findings(Report(start, "--url", f"{proxy.url}?options=-csearch_path%3Dyb%2Cpg_catalog"))
 
 
 @on_backends("postgresql")
-def test_yugabytedb_is_unknown_if_it_may_ignore_advisory_locks(start: Start, server: Any, url: str, stack: contextlib.ExitStack) -> None:
-    banner = "PostgreSQL 15.2-YB-2025.2.2.1-b0 on aarch64-unknown-linux-gnu"
-    server.sql(f"CREATE SCHEMA yb AUTHORIZATION app; CREATE FUNCTION yb.version() RETURNS text LANGUAGE sql AS $$ SELECT '{banner}' $$")
-    stack.callback(server.sql, "DROP SCHEMA yb CASCADE")
-    as_yugabyte = f"{url}?options=-csearch_path%3Dyb%2Cpg_catalog"
-    assert_unknown(start, as_yugabyte, "yb_silence_advisory_locks_not_supported_error")
-    setting = "SELECT CASE $1 WHEN 'yb_silence_advisory_locks_not_supported_error' THEN 'off' END"
-    server.sql(f"CREATE FUNCTION yb.current_setting(text, boolean) RETURNS text LANGUAGE sql AS $$ {setting} $$")
-    assert not version_findings(Report(start, "--url", as_yugabyte))
+def test_a_server_that_hides_its_version_is_still_examined(start: Start, start_server: Callable[..., Any]) -> None:
+    server = start_server("-c", "fsync=off")
+    server.sql("REVOKE EXECUTE ON FUNCTION pg_catalog.version() FROM PUBLIC")
+    report = Report(start, "--url", server.url)
+    assert "fsync is off" in report.risk("persistence")
+    assert not report.checks("unknown") & {"replication", "connections"}

@@ -113,13 +113,9 @@ fn look_alike(facts: &Facts) -> Option<Verdict> {
     let text = |name| facts.text(name).unwrap_or_default();
     // TiDB's version string is configurable.
     let is_tidb = text("version").contains("-TiDB-") || text("version_comment").starts_with("TiDB");
-    if is_tidb && ["transaction_isolation", "tx_isolation"].map(text).iter().all(|level| level != "READ-COMMITTED") {
-        return Some(checks::look_alike(
-            "on TiDB, a fenced transaction can lose an update unless it runs at READ COMMITTED",
-        ));
-    }
-    (text("version_comment") == "Dolt")
-        .then(|| checks::look_alike("Dolt has no row locks, so a fenced transaction can accept a stale token"))
+    (is_tidb && ["transaction_isolation", "tx_isolation"].map(text).iter().all(|level| level != "READ-COMMITTED")).then(
+        || checks::look_alike("on TiDB, a fenced transaction can lose an update unless it runs at READ COMMITTED"),
+    )
 }
 
 /// Judges whether enough replicas are connected. `None` if commits wait for none, or that is unknown.
@@ -223,7 +219,6 @@ mod tests {
             ("8.0.11-TiDB-v8.5.3-serverless", "", "", Some("TiDB")),
             ("8.0.30", tidb, "REPEATABLE-READ", Some("TiDB")),
             ("8.0.11-TiDB-v8.5.5", tidb, "READ-COMMITTED", None),
-            ("8.0.31", "Dolt", "READ-COMMITTED", Some("Dolt")),
             ("8.4.3", "MySQL Community Server - GPL", "REPEATABLE-READ", None),
             ("10.11.6-MariaDB-0+deb12u1", "Debian 12", "", None),
             ("8.0.22-13", "Percona Server (GPL), Release '13', Revision '6f7822f'", "REPEATABLE-READ", None),
@@ -231,7 +226,7 @@ mod tests {
         ] {
             let facts = format!("version_comment:{comment}\nversion:{version}\ntransaction_isolation:{isolation}");
             let limit = look_alike(&Facts(Ok(facts))).map(Result::unwrap_err);
-            assert_eq!(limit.and_then(|limit| ["TiDB", "Dolt"].into_iter().find(|it| limit.contains(it))), expected);
+            assert_eq!(limit.and_then(|limit| limit.contains("TiDB").then_some("TiDB")), expected);
         }
         assert_eq!(look_alike(&facts("")), None);
     }

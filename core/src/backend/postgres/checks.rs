@@ -7,8 +7,8 @@ use crate::net::risks::{COST_OF_MOVING, Check, MOVE_TO_A_QUORUM, NO_COST, Risk};
 /// `subscribers` are the receivers that can confirm a commit but cannot be promoted.
 /// Only privileged users see a receiver's state, so names are compared.
 pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10)) FROM (\
-    SELECT name, setting AS value FROM pg_catalog.pg_settings WHERE name IN ('fsync', 'synchronous_commit', 'synchronous_standby_names') \
-    UNION ALL SELECT 'version', version() \
+    SELECT name, setting AS value FROM pg_catalog.pg_settings \
+        WHERE name IN ('fsync', 'server_version', 'synchronous_commit', 'synchronous_standby_names') \
     UNION ALL SELECT 'silences_advisory_locks', current_setting('yb_silence_advisory_locks_not_supported_error', true) \
     UNION ALL SELECT 'neon_timeline', nullif(current_setting('neon.timeline_id', true), '') \
     UNION ALL SELECT 'subscribers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
@@ -93,7 +93,7 @@ fn look_alike(facts: &Facts) -> Option<Verdict> {
     let limit =
         "on YugabyteDB, two clients can hold one lock unless yb_silence_advisory_locks_not_supported_error is off";
     let is_off = facts.text("silences_advisory_locks").is_ok_and(|value| value == "off");
-    (facts.text("version").ok()?.contains("-YB-") && !is_off).then(|| checks::look_alike(limit))
+    (facts.text("server_version").ok()?.contains("-YB-") && !is_off).then(|| checks::look_alike(limit))
 }
 
 /// A grant turns `synchronous_commit` on if it is off.
@@ -195,14 +195,14 @@ mod tests {
 
     #[test]
     fn only_an_unsafe_look_alike_has_a_version_finding() {
-        let yugabyte = "version:PostgreSQL 15.2-YB-2025.2.2.1-b0 on aarch64-unknown-linux-gnu";
+        let yugabyte = "server_version:15.2-YB-2025.2.2.1-b0";
         for (version, rest, expected) in [
             (yugabyte, "silences_advisory_locks:on", Some("unknown")),
             (yugabyte, "", Some("unknown")),
             (yugabyte, "silences_advisory_locks:off", None),
-            ("version:PostgreSQL 17.2 (Debian 17.2-1.pgdg120+1) on x86_64-pc-linux-gnu", "", None),
-            ("version:PostgreSQL 17.5 on x86_64-pc-linux-gnu", "neon_timeline:4b45", None),
-            ("version:CockroachDB CCL v25.4.5", "", None),
+            ("server_version:17.2 (Debian 17.2-1.pgdg120+1)", "", None),
+            ("server_version:17.5", "neon_timeline:4b45", None),
+            ("server_version:13.0.0", "", None),
             ("", "", None),
         ] {
             let verdicts = judge(&Facts(Ok(format!("{version}\n{rest}"))));

@@ -92,11 +92,8 @@ impl Inner {
                 value => text(value).unwrap_or_default(),
             }))
         };
-        let mut info = read(Call::query("INFO", "default")).await;
-        // Dragonfly has no section of that name.
-        if info.0.as_ref().is_ok_and(String::is_empty) {
-            info = read(Call::query("INFO", "server")).await;
-        }
+        // Garnet and Dragonfly have no section `default`.
+        let info = read(Call::bare_query("INFO")).await;
         let config = |matters: bool, pattern: &'static str| {
             let reply = matters.then(|| read(Call::query("CONFIG", "GET").with(pattern)));
             OptionFuture::from(reply).map(|facts| facts.unwrap_or(Facts(Ok(String::new()))))
