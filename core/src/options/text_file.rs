@@ -10,6 +10,8 @@ use std::sync::{Mutex, PoisonError};
 /// Far more than any CA bundle. It ends the read of a device that has no end.
 const MAX_FILE_BYTES: usize = 16 << 20;
 
+pub(crate) const NOT_UTF8: &str = "it is not valid UTF-8: save it as UTF-8";
+
 /// The content of each pipe that was read after [`read_pipes_once`]. Only the command calls that, and its forked helpers read no file.
 static PIPES: OnceBox<Mutex<BTreeMap<PathBuf, Vec<u8>>>> = OnceBox::new();
 
@@ -19,7 +21,7 @@ pub fn read_pipes_once() {
     PIPES.get_or_init(Box::default);
 }
 
-pub(super) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let read = || {
         let mut bytes = Vec::new();
         File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
@@ -35,21 +37,28 @@ pub(super) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Reads a file in UTF-8, or in UTF-16 with a byte order mark, as `>` writes it in Windows PowerShell. The mark is removed.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    decode_text(&read_bytes(path.as_ref())?)
+    decode_text(&read_bytes(path.as_ref())?).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, NOT_UTF8))
 }
 
-/// As [`read_text`], for the content of a file.
-pub(super) fn decode_text(bytes: &[u8]) -> io::Result<String> {
+/// As [`read_text`], but what cannot be decoded becomes U+FFFD. This is for files whose comments may have any encoding.
+pub(crate) fn read_text_lossy(path: impl AsRef<Path>) -> io::Result<String> {
+    Ok(decode_text(&read_bytes(path.as_ref())?).unwrap_or_else(|lossy| lossy))
+}
+
+/// Returns the text, or as the error its lossy form.
+fn decode_text(bytes: &[u8]) -> Result<String, String> {
     let utf16 = |rest: &[u8], to_unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks();
-        char::decode_utf16(pairs.iter().copied().map(to_unit)).collect::<Result<_, _>>().ok().filter(|_| odd.is_empty())
+        let units: Vec<_> = pairs.iter().copied().map(to_unit).collect();
+        String::from_utf16(&units).ok().filter(|_| odd.is_empty()).ok_or_else(|| String::from_utf16_lossy(&units))
     };
-    let text = match bytes {
+    match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(str::to_owned),
-    };
-    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not valid UTF-8: save it as UTF-8"))
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            str::from_utf8(rest).map(str::to_owned).map_err(|_| String::from_utf8_lossy(rest).into())
+        }
+    }
 }
 
 #[cfg(test)]
@@ -63,8 +72,10 @@ mod tests {
         for bytes in [text.into(), marked.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(decode_text(&bytes).unwrap(), text);
         }
-        for bytes in [&b"gr\xf6\xdfe"[..], b"\xff\xfea", b"\xff\xfe\x00\xd8"] {
-            assert!(decode_text(bytes).unwrap_err().to_string().contains("save it as UTF-8"));
+        for (bytes, lossy) in
+            [(&b"gr\xf6e"[..], "gr\u{fffd}e"), (b"\xff\xfea\x00b", "a"), (b"\xff\xfe\x00\xd8", "\u{fffd}")]
+        {
+            assert_eq!(decode_text(bytes).unwrap_err(), lossy);
         }
     }
 }

@@ -3,7 +3,8 @@
 use super::parameters::{Parameter, Parameters};
 use crate::error::mask::masked;
 use crate::net::url::{TlsMode, common::Reason};
-use crate::options::read_text;
+use crate::options::{NOT_UTF8, read_text_lossy};
+use crate::runtime::events;
 use crate::runtime::sys::UNIX_SOCKETS;
 use std::path::Path;
 
@@ -136,21 +137,44 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
     let own_file = env("PGSERVICEFILE").or_else(|| user_file(".pg_service.conf", ".pg_service.conf", env));
     let system_file = env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
     let heading = format!("[{name}]");
-    for text in own_file.into_iter().chain([system_file]).flat_map(read_text) {
+    // Skipping a file that exists could select another definition of the service, and so lock in another database.
+    for file in
+        own_file.into_iter().chain([system_file]).filter(|file| Path::new(file).metadata().is_ok_and(|it| !it.is_dir()))
+    {
+        let unreadable = |cause: &dyn std::fmt::Display| {
+            Reason::from(format!(
+                "uses the service {:?}, but {:?} cannot be read: {cause}",
+                masked(name),
+                masked(&file)
+            ))
+        };
+        let text = read_text_lossy(&file).map_err(|error| unreadable(&error))?;
         let mut lines = text.lines().map(str::trim).skip_while(|line| *line != heading);
         if lines.next().is_some() {
             let section = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
             let mut parameters = Parameters::default();
             for (key, value) in section.filter_map(|line| line.split_once('=')) {
+                if is_undecoded(key) || is_undecoded(value) {
+                    return Err(unreadable(&NOT_UTF8));
+                }
                 parameters.add(key, value).map_err(|error| {
                     format!("uses the service {name:?}, which has the parameter {}", error.describe(key, value))
                 })?;
             }
             return Ok(parameters.with_implied_tls());
         }
+        // UTF-16 without a byte order mark has a NUL in every heading.
+        let may_be_heading = |line: &str| line.contains('\0') || (!name.is_ascii() && is_undecoded(line));
+        if text.lines().any(|line| line.contains('[') && may_be_heading(line)) {
+            return Err(unreadable(&NOT_UTF8));
+        }
     }
     let default = if cfg!(windows) { r"%APPDATA%\postgresql\.pg_service.conf" } else { "~/.pg_service.conf" };
     Err(format!("uses the service {:?}, which is neither in PGSERVICEFILE nor in {default}", masked(name)).into())
+}
+
+fn is_undecoded(text: &str) -> bool {
+    text.contains([char::REPLACEMENT_CHARACTER, '\0'])
 }
 
 /// Returns the password of the first matching line `host:port:database:user:password` in the password file.
@@ -159,9 +183,15 @@ pub(super) fn stored_password(params: &Parameters, host: &str, port: u16, env: E
         params.get(Parameter::PasswordFile).map(str::to_owned).or_else(|| user_file(".pgpass", "pgpass.conf", env))?;
     let host = if host == default_host() { "localhost" } else { host.trim_matches(['[', ']']) };
     let wanted = [host, &port.to_string(), params.get(Parameter::Database)?, params.get(Parameter::User)?];
-    let text = read_text(file).ok()?;
+    let text = read_text_lossy(&file).ok()?;
     let matches = |line: &Vec<String>| line.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
-    text.lines().map(fields).filter(|line| line.len() > 4).find(matches).map(|mut line| line.swap_remove(4))
+    let entries = || text.lines().filter(|line| !line.starts_with('#')).map(fields).filter(|line| line.len() > 4);
+    let password = entries().find(matches).map(|mut line| line.swap_remove(4));
+    // This is no error, because the server may not ask for a password.
+    if password.as_deref().map_or_else(|| entries().any(|line| is_undecoded(&line[..4].concat())), is_undecoded) {
+        events::warn!(file = masked(&file).to_string(), "an entry of the password file cannot be read: {NOT_UTF8}");
+    }
+    password
 }
 
 fn fields(line: &str) -> Vec<String> {

@@ -126,6 +126,32 @@ fn the_service_file_and_the_password_file_are_read() {
 }
 
 #[test]
+fn a_file_that_is_not_utf8_never_counts_as_missing() {
+    let home = std::env::temp_dir().join(format!("quorlock-latin1-{}", std::process::id()));
+    std::fs::create_dir_all(&home).unwrap();
+    std::fs::write(home.join("pg_service.conf"), "[shop]\nhost=system\nuser=app\n[küche]\nhost=system\n").unwrap();
+    std::fs::write(home.join(".pgpass"), b"# f\xfcr die Kasse\nown:*:*:app:secret\n").unwrap();
+    let variables = [("HOME", home.to_str().unwrap()), ("PGSYSCONFDIR", home.to_str().unwrap())];
+    let utf16: Vec<u8> = "[shop]\nhost=own\nuser=app\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let (own, refused) =
+        ("app:secret postgresql://own:5432", ".pg_service.conf\" cannot be read: it is not valid UTF-8");
+    for (service, content, expected) in [
+        ("shop", &b"# f\xfcr\n[shop]\n# f\xfcr\nhost=own\nuser=app\n[other]\nuser=j\xfcrgen\n"[..], own),
+        ("shop", &[b"\xff\xfe", &utf16[..], b"\n"].concat(), own),
+        ("shop", b"[k\xfcche]\nhost=own\n", "postgresql://system:5432"),
+        ("shop", b"[shop]\nhost=own\ndbname=k\xfcche\n", refused),
+        ("küche", b"[k\xfcche]\nhost=own\n", refused),
+        ("shop", &utf16, refused),
+        ("shop", &vec![b'#'; 17 << 20], "cannot be read: it is larger than 16 MiB"),
+    ] {
+        std::fs::write(home.join(".pg_service.conf"), content).unwrap();
+        let found = summary(&format!("service={service}"), &variables);
+        assert!(found.contains(expected), "{found} lacks {expected}");
+    }
+    std::fs::remove_dir_all(home).unwrap();
+}
+
+#[test]
 fn errors_name_the_cause_and_no_secret() {
     for (text, expected) in [
         ("postgres://app:s3cret@h/db?sslmod=require", r#""sslmod", which is not known"#),
