@@ -34,7 +34,7 @@ help: ## list the targets
 	@awk -F ':.*## ' -v everyday='$(EVERYDAY)' ' \
 	  FNR == 1 { rest = rest "\n" substr($$0, 3) "\n" } \
 	  /^[a-z0-9-]+:.*## / { line[$$1] = sprintf("  make %-24s %s\n", $$1, $$2); if (!index(" " everyday " ", " " $$1 " ")) rest = rest line[$$1] } \
-	  END { print "Everyday targets."; n = split(everyday, names, " "); for (i = 1; i <= n; i++) printf "%s", line[names[i]]; printf "%s", rest } \
+	  END { print "Everyday targets. Add PROFILE=ci to one suite, or it builds with optimization for up to 15 minutes."; n = split(everyday, names, " "); for (i = 1; i <= n; i++) printf "%s", line[names[i]]; printf "%s", rest } \
 	' $(MAKEFILE_LIST)
 
 # In this order, because a rule needs the variables in its first line to be defined already.
