@@ -6,7 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 # Newest first.
-RELEASES = ["2b2ba4c8", "d6cb049c", "ad2fd6ce", "10eea2c9", "6549c9c", "8600ff3", "e481ad6"]
+RELEASES = ["1cb1245a", "010a00d2", "2b2ba4c8", "d6cb049c", "ad2fd6ce", "10eea2c9", "6549c9c", "8600ff3", "e481ad6"]
 
 
 def gained_fields(struct, *fields):
