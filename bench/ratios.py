@@ -17,10 +17,20 @@ def ratio(ours: Sequence[float], other: Sequence[float]) -> str:
         return "-"
     if len(rounds) == 1:
         return f"{ratio_of_means(rounds):.2f}"
+    low, high = interval(rounds)
+    return f"{ratio_of_means(rounds):.2f} ({low:.2f} to {high:.2f})"
+
+
+def is_clearly_below(ours: Sequence[float], other: Sequence[float], limit: float) -> bool:
+    """Return whether the ratio's whole interval is below `limit`."""
+    return interval(list(zip(ours, other, strict=True)))[1] < limit
+
+
+def interval(rounds: Sequence[tuple[float, float]]) -> tuple[float, float]:
     generator = random.Random(0)
     samples = sorted(ratio_of_means(generator.choices(rounds, k=len(rounds))) for _ in range(RESAMPLES))
     tail = RESAMPLES // 20
-    return f"{ratio_of_means(rounds):.2f} ({samples[tail]:.2f} to {samples[-tail - 1]:.2f})"
+    return samples[tail], samples[-tail - 1]
 
 
 def ratio_of_means(rounds: Sequence[tuple[float, float]]) -> float:

@@ -12,6 +12,11 @@ bench: setup-redis $(BENCH_SETUP) ## benchmark against other lock libraries in 3
 	$(if $(PEERS),,$(if $(if $(TESTS),$(filter uncontended handoff M1 M2,$(subst $(COMMA), ,$(TESTS))),all),$(MAKE) bench-stores))
 	$(if $(PEERS)$(TESTS),,$(MAKE) bench-crowds)
 
+.PHONY: bench-release
+bench-release: setup-redis ## compare the speed with the last release's, in under 10 minutes after the builds (BASE, CANDIDATE, ROUNDS, PEERS: see bench/README.md)
+	$(REQUIRE_GIT)
+	BASE='$(strip $(BASE))' CANDIDATE='$(strip $(CANDIDATE))' bench/release.sh --rounds $(or $(ROUNDS),12) --peers '$(or $(PEERS),quorlock-*)'
+
 .PHONY: bench-stores
 bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark latency and handoff on the backends other than Redis against their native locks
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)
