@@ -1,6 +1,9 @@
 //! Locks on MySQL and MariaDB. A lock is a row that expires by the server's clock, so a holder needs no connection.
 //!
 //! Every write, and every read that a decision depends on, checks that the server is still a writable primary.
+//!
+//! A reply that grants or extends a lease must come from a statement that changed a row. Only such a statement writes the binary log, and
+//! so waits for a semisynchronous replica. Finding the row as it should be proves nothing: an abandoned statement may have committed locally.
 
 use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
@@ -90,6 +93,11 @@ fn from_now(time: Duration) -> String {
     format!("{NOW} + {}", time.as_micros())
 }
 
+/// The SQL assignment that makes a lease last at least `ttl`. It changes the row even if the lease already lasts longer.
+fn extension(ttl: Duration) -> String {
+    format!("ends = GREATEST(ends + 1, {})", from_now(ttl))
+}
+
 fn time(us: i64) -> Duration {
     Duration::from_micros(us.max(0).cast_unsigned())
 }
@@ -106,11 +114,11 @@ impl MySql {
     /// Returns whether it matched a row.
     async fn update(&self, assignments: String, condition: String) -> DbResult<bool> {
         let update = |writable: &str| format!("UPDATE quorlock SET {assignments} WHERE ({condition}) AND {writable}");
-        self.pool.write(update).await
+        Ok(self.pool.write(update).await? > 0)
     }
 
     async fn delete(&self, condition: String) -> DbResult<bool> {
-        self.pool.write(|writable| format!("DELETE FROM quorlock WHERE {condition} AND {writable}")).await
+        Ok(self.pool.write(|writable| format!("DELETE FROM quorlock WHERE {condition} AND {writable}")).await? > 0)
     }
 
     /// Reads the row that meets the condition. In the result, `columns` start at index 2.
@@ -198,14 +206,17 @@ impl MySql {
         })
     }
 
-    /// Creates the row of a new lock, held by `contender`. Does nothing if the row exists.
-    async fn insert(&self, contender: Contender<'_>, ttl: Duration, label: &[u8]) -> DbResult<()> {
+    /// Creates the row of a new lock, held by `contender`. Returns false if the row exists.
+    async fn insert(&self, contender: Contender<'_>, ttl: Duration, label: &[u8]) -> DbResult<bool> {
         let (name, token) = (hex(contender.key), hex(contender.token));
         let row = format!("{name} n, {token} t, {NOW} f, {} e, 0 b, {} v", from_now(ttl), hex(label));
+        // The server counts a changed row as 2, but an unchanged one as 1, like a new one. So an existing row gets 1 µs more.
         let insert = |writable: &str| {
-            format!("INSERT INTO quorlock SELECT {row} FROM DUAL WHERE {writable} ON DUPLICATE KEY UPDATE bell = bell")
+            format!(
+                "INSERT INTO quorlock SELECT {row} FROM DUAL WHERE {writable} ON DUPLICATE KEY UPDATE ends = ends + 1"
+            )
         };
-        self.pool.write(insert).await.map(drop)
+        Ok(self.pool.write(insert).await? == 1)
     }
 }
 
@@ -292,8 +303,7 @@ impl DatabaseSession for MySql {
         self.queue.record_busy(contender.token);
         let fence = loop {
             let Some(row) = self.row(contender.key).await? else {
-                self.insert(contender, ttl, label).await?;
-                inserted = true;
+                inserted = self.insert(contender, ttl, label).await?;
                 continue;
             };
             if row.token == contender.token && (inserted || self.extend(contender, ttl, 0).await?) {
@@ -341,7 +351,7 @@ impl DatabaseSession for MySql {
     }
 
     async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
-        let set = format!("ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence})", from_now(ttl));
+        let set = format!("{}, fence = GREATEST(fence, {fence})", extension(ttl));
         self.update(set, holds(holder)).await
     }
 
@@ -359,7 +369,7 @@ impl DatabaseSession for MySql {
 
     async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
         let either = format!("{} OR {}", holds(old), holds(Contender { token: new_token, ..old }));
-        self.update(format!("token = {}, ends = GREATEST(ends, {})", hex(new_token), from_now(ttl)), either).await
+        self.update(format!("token = {}, {}", hex(new_token), extension(ttl)), either).await
     }
 
     async fn next_fence(&self, key: &str) -> DbResult<u64> {
@@ -406,7 +416,7 @@ impl DatabaseSession for MySql {
         if key == self.database.setup.registration.key() && self.pool.defer(replace(WRITABLE)) {
             return Ok(true);
         }
-        self.pool.write(replace).await
+        Ok(self.pool.write(replace).await? > 0)
     }
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {

@@ -95,9 +95,9 @@ impl Pool {
         Ok(pooled.connection.as_mut().ok_or_else(broken)?.query(query).await?.rows)
     }
 
-    /// See [`Connection::write`]. Returns whether it matched a row.
-    pub(super) async fn write(self: &Arc<Self>, statement: impl FnOnce(&str) -> String) -> DbResult<bool> {
-        Ok(self.checkout().await?.for_write()?.write(statement).await?.matched > 0)
+    /// See [`Connection::write`]. Returns the number of affected rows, which includes those that matched but did not change.
+    pub(super) async fn write(self: &Arc<Self>, statement: impl FnOnce(&str) -> String) -> DbResult<u64> {
+        Ok(self.checkout().await?.for_write()?.write(statement).await?.matched)
     }
 
     /// Like `write`, but does nothing unless [`Connection::allows_session_state`].
