@@ -63,6 +63,8 @@ pub(crate) struct Rewrite<'a> {
     pub ttl: Option<Duration>,
     /// The fence of the grant that is meant, if several grants may have one of the tokens.
     pub fence: Option<u64>,
+    /// Whether the caller relies on the new TTL, so that replicas must confirm it like any grant. A step of a release needs no replica.
+    pub grants: bool,
 }
 
 pub(crate) struct Adopt<'a> {

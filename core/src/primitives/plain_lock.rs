@@ -188,7 +188,7 @@ impl PlainLock {
             let mut requests = Vec::new();
             for lock in grant.lease.locks() {
                 let (old, fence) = (lock.token().as_bytes(), is_chosen.then_some(fence));
-                let request = Rewrite { keys: lock.keys(), old, new: &grant.token, ttl, fence };
+                let request = Rewrite { keys: lock.keys(), old, new: &grant.token, ttl, fence, grants: true };
                 requests.push(retry.run(move || rewrite(client, request, "set the TTL of")));
             }
             for rewritten in client.count_failure(try_join_all(requests)).await? {
@@ -217,7 +217,7 @@ impl PlainLock {
             let (retry, mut deadline) =
                 (this.retry(&client, Duration::ZERO, MAX_REJECTION), client.clock.now() + MAX_DURATION);
             for (_, keys) in &this.locks {
-                let request = Rewrite { keys, old: &token, new: &token, ttl: Some(ttl), fence: None };
+                let request = Rewrite { keys, old: &token, new: &token, ttl: Some(ttl), fence: None, grants: true };
                 let attempt = || async {
                     let sent = client.clock.now();
                     rewrite(&client, request, "set the TTL of").await.map(|_| sent)
@@ -307,7 +307,8 @@ impl PlainLock {
         let (generated, started) = (TentativeToken::new(client, keys, ttl), client.clock.now());
         // If the process dies between the two steps, nobody can release the lock. So it lasts only as long as the retries.
         let remaining = Some(self.retry_time().max(MIN_INITIAL_TTL).min(ttl));
-        let request = Rewrite { keys, old: token, new: generated.token.as_bytes(), ttl: remaining, fence };
+        let request =
+            Rewrite { keys, old: token, new: generated.token.as_bytes(), ttl: remaining, fence, grants: false };
         let replace = || {
             attempts += 1;
             let is_retry = attempts > 1;
@@ -372,7 +373,7 @@ impl Drop for Grant {
             let (lock, token, fence) = (lock.clone(), self.token.clone(), Some(self.fence));
             process.spawn(async move {
                 let (_guard, client, new) = (guard, &lock.client, lock.token().as_bytes());
-                let undo = Rewrite { keys: lock.keys(), old: &token, new, ttl: Some(lock.ttl()), fence };
+                let undo = Rewrite { keys: lock.keys(), old: &token, new, ttl: Some(lock.ttl()), fence, grants: false };
                 let _ =
                     Retry::new(client, Wait::For(valid_for), valid_for).run(|| rewrite(client, undo, "release")).await;
                 finish(&lock, new);

@@ -3,6 +3,7 @@
 use crate::support::HANG_LIMIT;
 use futures_util::future::join_all;
 use quorlock::blocking::{Begun, Client, Lock};
+use quorlock::bridge::PlainLock;
 use quorlock::{
     ClientOptions, ElectionOptions, Error, ErrorKind, LockOptions, LostReason, Outcome, Rate, RunOnceOptions, Wait,
 };
@@ -95,6 +96,30 @@ fn every_kind_of_lock_waits_for_the_replicas() {
     eventually("nothing else is left", || {
         leftover_keys(&primary) == ["lock:{calls}:rate", "lock:{calls}:rate:label", "lock:{job}:result"]
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_extension_of_a_drop_in_waits_for_the_replicas_and_its_release_does_not() {
+    let primary = Server::start();
+    let replica = primary.replica();
+    let options = ClientOptions { confirm_replicas: Some(1), server_timeout: Some(ms(2000)), ..Default::default() };
+    let client = quorlock::Client::with_options(primary.url(), options).unwrap();
+    let lock = |name| PlainLock::new(&client, vec![name], Some(Wait::For(Duration::ZERO)), ms(100)).unwrap();
+    let (chosen, forever) = (lock("chosen"), lock("forever"));
+    let token = || b"mine".to_vec();
+    chosen.acquire(Some(token()), Some(ms(60_000))).await.unwrap().keep();
+    forever.acquire(Some(token()), None).await.unwrap().keep();
+    for key in ["lock:{chosen}", "lock:{forever}"] {
+        assert_eq!(replica.get(key).as_deref(), Some("mine"));
+    }
+    assert_eq!(replica.cmd(&["PTTL", "lock:{forever}"]), -1);
+    chosen.extend(token(), ms(90_000)).await.unwrap();
+
+    replica.freeze();
+    // Each retry finds the TTL that the last attempt has set.
+    let error = chosen.clone().tolerating(ms(3000)).extend(token(), ms(120_000)).await.unwrap_err();
+    assert_eq!((error.kind(), &*error.servers()[0].cause), (ErrorKind::Unavailable, NOT_REPLICATED));
+    chosen.release_chosen(token(), None).await.unwrap();
 }
 
 /// Without `confirm_replicas`, the lease could start at the handoff, before any request.

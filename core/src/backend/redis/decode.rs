@@ -26,8 +26,8 @@ pub(super) fn released(reply: Reply) -> Decoded<bool> {
 
 pub(super) fn rewritten(reply: Reply) -> Decoded<Rewritten> {
     Ok(match reply.code() {
+        1 if reply.integer(1).is_some() => Rewritten::Earlier,
         1 => Rewritten::Now,
-        2 => Rewritten::Earlier,
         3 if !reply.resent => Rewritten::OtherFence,
         _ => Rewritten::NotHeld,
     })
