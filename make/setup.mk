@@ -1,7 +1,7 @@
 # Installs what the other targets need: Debian packages, tools and servers.
 
 SETUP := @tools/setup.sh build
-ALL_GROUPS := redis sqlite lint tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian gpg
+ALL_GROUPS := redis sqlite lint tls databases iproute curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian gpg
 
 .PHONY: setup
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)

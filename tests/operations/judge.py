@@ -35,10 +35,10 @@ def judge(run, allowed_delay):
     return verdict
 
 
-def delay(run, since, until):
+def delay(outages, since, until):
     """Returns the longest stretch between two moments in which the backend could grant locks."""
     longest = 0
-    for began, ended in sorted(run.outages):
+    for began, ended in sorted(outages):
         if began < until and ended > since:
             longest, since = max(longest, began - since), ended
     return max(longest, until - since)
@@ -53,14 +53,14 @@ def grant_delays(run):
         for role, since in (("worker", run.began), ("new", run.new_clients_started)):
             times = [grant["time"] for grant in run.find("granted", since, role=role, distance=distance) if grant["time"] < run.stopped]
             for earlier, later in itertools.pairwise([since, *times, run.stopped]):
-                yield delay(run, earlier, later), f"the {distance} {role}, from {earlier - run.began:.1f} s,"
+                yield delay(run.outages, earlier, later), f"the {distance} {role}, from {earlier - run.began:.1f} s,"
         yield first_grant(run, run.name("leader", distance)) - run.released, f"the standby of the {distance} leader"
 
 
 def progress(run):
     times = sorted(grant["time"] for grant in run.find("granted", run.began, name=run.orders) if grant["time"] < run.stopped)
     for earlier, later in itertools.pairwise([run.began, *times, run.stopped]):
-        if delay(run, earlier, later) > MAX_UNUSED:
+        if delay(run.outages, earlier, later) > MAX_UNUSED:
             yield "stalled", f"nobody got the lock from {earlier - run.began:.1f} s to {later - run.began:.1f} s"
 
 
@@ -93,9 +93,9 @@ def expiry(run, allowed_delay):
         crashed = max(r["deadline"] for kind in ("granted", "renewed") for r in run.find(kind, role="crashed", distance=distance))
         for role, due in (("limited", limited["time"] + MAX_HOLD), ("crashed", crashed)):
             granted = first_grant(run, run.name(role, distance))
-            if delay(run, due, granted) > allowed_delay:
+            if delay(run.outages, due, granted) > allowed_delay:
                 restarted = max((ended + SHORT_TTL for began, ended in run.outages if began < granted), default=due)
-                fault = "blocked" if delay(run, restarted, granted) > allowed_delay else "late"
+                fault = "blocked" if delay(run.outages, restarted, granted) > allowed_delay else "late"
                 yield fault, f"the {distance} {role} lock was granted {granted - due:.1f} s after it was due"
 
 

@@ -34,10 +34,9 @@ GIVE_UP_AFTER = 45
 
 
 class Application:
-    def __init__(self, arguments, environment, on_record):
-        command = [sys.executable, "-B", Path(__file__).with_name("worker.py"), *arguments]
-        self.process = subprocess.Popen(command, env=os.environ | environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        self.reader = threading.Thread(target=lambda: [on_record(json.loads(line)) for line in self.process.stdout])
+    def __init__(self, command, environment, on_record, log=None):
+        self.process = subprocess.Popen(command, env=os.environ | environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+        self.reader = threading.Thread(target=lambda: [on_record(json.loads(line)) for line in self.process.stdout], daemon=True)
         self.reader.start()
 
     def call(self, *words):
@@ -78,7 +77,8 @@ class Run:
 
     def start_application(self, distance, urls):
         environment = self.network.environment(distance, self.named) | {"LD_PRELOAD": str(self.routes_library)}
-        application = Application([json.dumps(urls), self.password_file], environment, lambda r: self.records.append(r | {"distance": distance}))
+        command = [sys.executable, "-B", Path(__file__).with_name("worker.py"), json.dumps(urls), self.password_file]
+        application = Application(command, environment, lambda r: self.records.append(r | {"distance": distance}))
         self.at_end.callback(application.kill)
         return application
 

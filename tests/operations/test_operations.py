@@ -3,8 +3,12 @@
 import asyncio
 import contextlib
 import json
+import os
+import subprocess
+import sys
 import time
 from datetime import UTC, datetime
+from pathlib import Path
 
 import consensus_deployments
 import pytest
@@ -17,6 +21,9 @@ from databases import PASSWORD
 from events import EVENTS, SYNC_LATENCY
 from judge import judge
 from network import Network
+from partition_judge import judge_partition
+from partition_network import ISOLATED
+from partition_run import PARTITIONS, History
 from run import Run
 from table import Cell, read_budgets, read_table
 
@@ -33,17 +40,18 @@ BACKENDS = {
     "ZooKeeper": consensus_deployments.ZooKeeper,
 }
 CELLS = [(event, backend) for backend, kind in BACKENDS.items() for event in EVENTS if EVENTS[event].applies_to(kind)]
+PARTITION_CELLS = [(event, backend) for event in PARTITIONS for backend in BACKENDS if PARTITIONS[event].applies_to(backend)]
 RECORDS = ROOT / "target/operations"
 
 
 def slug(event, backend):
-    return f"{backend}-{event}".lower().replace(",", "").replace(" ", "_")
+    return f"{backend}-{event}".lower().replace(",", "").replace("`", "").replace(" ", "_")
 
 
 def test_the_table_has_exactly_the_cells_that_are_run():
     table = read_table()
-    assert set(table) == {(event, backend) for event in EVENTS for backend in BACKENDS}
-    assert {cell for cell, expected in table.items() if expected} == set(CELLS)
+    assert set(table) == {(event, backend) for event in EVENTS | PARTITIONS for backend in BACKENDS}
+    assert {cell for cell, expected in table.items() if expected} == {*CELLS, *PARTITION_CELLS}
 
 
 def parameters(event, backend):
@@ -55,6 +63,17 @@ def parameters(event, backend):
 @pytest.mark.parametrize("event, backend", [parameters(*cell) for cell in CELLS])
 def test_event(event, backend, request):
     check_event(event, backend, BACKENDS[backend], read_table()[event, backend], request)
+
+
+@pytest.mark.parametrize("event, backend", [pytest.param(*cell, id=slug(*cell)) for cell in PARTITION_CELLS])
+def test_partition(event, backend, tmp_path, record_property):
+    RECORDS.mkdir(exist_ok=True)
+    file, expected = RECORDS / f"{slug(event, backend)}.json", read_table()[event, backend]
+    command = [*ISOLATED, sys.executable, "-B", Path(__file__).with_name("partition_run.py"), event, backend, tmp_path, file]
+    subprocess.run(command, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, check=True)
+    history = History(**json.loads(file.read_text()))
+    verdict = judge_partition(history, expected.delay)
+    check_verdict(event, backend, verdict, expected, history.cut, history.outage_ended - history.cut, record_property)
 
 
 def test_a_slow_disk_costs_no_lease_on_etcd_3_4(request):
@@ -127,12 +146,15 @@ def check_event(event, backend, kind, expected, request):
         RECORDS.mkdir(exist_ok=True)
         (RECORDS / f"{slug(event, backend)}.jsonl").write_text("".join(f"{json.dumps(record)}\n" for record in run.records))
 
-    verdict = judge(run, expected.delay)
     outage = max((ended - began for began, ended in run.outages), default=0)
+    check_verdict(event, backend, judge(run, expected.delay), expected, run.began, outage, record_property)
+
+
+def check_verdict(event, backend, verdict, expected, began, outage, record_property):
     figures = ", ".join(f"{value:.1f} {what}" for what, value in verdict.figures.items())
     result = f"{backend:10} {event:30} outage {outage:4.1f} s, delay {verdict.delay:4.1f} s, {figures}"
     record_property("result", " ".join([result, *verdict.faults]))
-    details = [result, f"began at {run.began:.1f}", *(f"{fault}: {instance}" for fault, instance in verdict.faults.items())]
+    details = [result, f"began at {began:.1f}", *(f"{fault}: {instance}" for fault, instance in verdict.faults.items())]
     (RECORDS / f"{slug(event, backend)}.txt").write_text("\n  ".join(details) + "\n")
     unexpected = {fault: instance for fault, instance in verdict.faults.items() if fault not in expected.faults}
     assert not unexpected, f"the records are in {RECORDS}"

@@ -105,8 +105,8 @@ def open_connections():
     return count
 
 
-def main():
-    worker, threads = Worker(json.loads(sys.argv[1]), sys.argv[2]), []
+def serve(worker):
+    threads = []
     for method, *arguments in map(json.loads, sys.stdin):
         threads.append(threading.Thread(target=getattr(worker, method), args=arguments))
         threads[-1].start()
@@ -122,4 +122,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    serve(Worker(json.loads(sys.argv[1]), sys.argv[2]))
