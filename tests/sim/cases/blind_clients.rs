@@ -76,7 +76,8 @@ fn a_lost_replica_stops_no_client_that_has_its_sentinels() {
         let (client, lease) = holder().await;
         server(1).stop(FOREVER);
         release(&takes(2..=2, client.lock("b").acquire()).await.unwrap()).await;
-        advance(secs(6)).await;
+        // Two counts must lack it.
+        advance(secs(10)).await;
         cut_off_sentinels(&client, FOREVER);
         advance(secs(60)).await;
         lease.confirm().await.unwrap();

@@ -30,15 +30,17 @@ impl Sentinels {
     pub(crate) async fn count_replicas(&self, connection: &MultiplexedConnection, url: &Connector, name: &str) {
         let (server, mut was_blind, mut may_count) = (url.address.location.to_string(), false, true);
         loop {
-            let is_blind = self.0.locked().is_blind();
+            let is_blind = self.roster.locked().is_blind();
             // A client that has been blind from its start has no count to keep.
-            if may_count && (!is_blind || self.0.locked().confirmed_at.is_none()) {
+            if may_count && (!is_blind || self.roster.locked().confirmed_at.is_none()) {
                 match within(HANDSHAKE_TIMEOUT, info::count_replicas(connection)).await {
                     Ok(count) => {
-                        let mut roster = self.0.locked();
-                        roster.replicas = if is_blind { roster.replicas.max(count) } else { count };
+                        let mut roster = self.roster.locked();
+                        // A partition can lower the count before it makes the client blind, so one low count is not enough.
+                        let previous = std::mem::replace(&mut roster.last_count, count);
+                        roster.replicas = count.max(if is_blind { roster.replicas } else { previous });
                     }
-                    Err(error) if error.permanent => (may_count, self.0.locked().replicas) = (false, 0),
+                    Err(error) if error.permanent => (may_count, self.roster.locked().replicas) = (false, 0),
                     Err(_) => {}
                 }
             }
@@ -46,7 +48,7 @@ impl Sentinels {
                 url.risks.remove(&server, UNREACHABLE);
             } else if was_blind {
                 // Once is not enough, because this process may have been paused.
-                let cause = self.0.locked().describe_answers(name);
+                let cause = self.roster.locked().describe_answers(name);
                 url.risks.warn(&server, UNREACHABLE, &cause);
             }
             was_blind = is_blind;
@@ -56,7 +58,7 @@ impl Sentinels {
 
     /// Returns how many replicas must still follow the primary after a grant, if that has to be checked.
     pub(crate) fn replicas_to_check(&self) -> Option<usize> {
-        let roster = self.0.locked();
+        let roster = self.roster.locked();
         (roster.replicas > 0 && roster.is_blind()).then_some(roster.replicas)
     }
 }

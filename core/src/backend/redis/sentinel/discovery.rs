@@ -1,5 +1,6 @@
 //! Connects to the primary that the sentinels report, and polls them to notice a failover.
 
+use super::deadlines::{Deadlines, MAJORITY_TIMEOUT};
 use super::roster::Roster;
 use super::session::{Report, Session};
 use super::tally;
@@ -15,7 +16,7 @@ use futures_util::stream::FuturesUnordered;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
@@ -32,7 +33,10 @@ const LACKS_DETAILS: Risk = Risk::new(
 
 /// The known sentinels of one URL.
 #[derive(Default)]
-pub(crate) struct Sentinels(pub(super) Arc<Mutex<Roster>>);
+pub(crate) struct Sentinels {
+    pub(super) roster: Arc<Mutex<Roster>>,
+    deadlines: Deadlines,
+}
 
 impl Sentinels {
     /// Connects to the primary called `name`. The connection closes when the sentinels report another one.
@@ -43,41 +47,59 @@ impl Sentinels {
         name: &str,
         sentinels: &[Address],
     ) -> Result<Connected, BackendError> {
-        self.0.locked().restart(hosts.connectors(url, sentinels));
-        let mut watch = Watch::new(name, self.0.clone());
-        let is_first = self.0.locked().chosen().is_none();
-        let location = watch.primary().await?;
-        if self.0.locked().lacks_details() && url.risks.add(name, LACKS_DETAILS, "the sentinels report no epoch") {
+        self.roster.locked().restart(hosts.connectors(url, sentinels));
+        let mut watch = Watch::new(name, self.roster.clone());
+        let is_first = self.roster.locked().chosen().is_none();
+        let mut location = watch.primary().await?;
+        if self.roster.locked().lacks_details() && url.risks.add(name, LACKS_DETAILS, "the sentinels report no epoch") {
             let message = LACKS_DETAILS.message;
             events::warn!(primary = name, "{message}");
         }
-        if is_first {
-            let _ = timeout(OTHER_SENTINELS_TIMEOUT, watch.confirm_grace_period()).await;
-        }
-        let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
-            let connector = Arc::new(url.with_location(location.clone()));
-            let mut roster = self.0.locked();
-            if hosts.current().is_some() {
-                (roster.has_failed_over, roster.replicas) = (true, 0);
+        let (former, grace_deadline) = (hosts.current(), Instant::now() + OTHER_SENTINELS_TIMEOUT);
+        let mut majority_deadline = None;
+        let result = loop {
+            if is_first {
+                let _ = timeout_at(grace_deadline, watch.confirm_grace_period()).await;
+                location = watch.primary().await?;
+            }
+            let connector = hosts.current().filter(|current| current.address.location == location);
+            let connector = connector.unwrap_or_else(|| Arc::new(url.with_location(location.clone())));
+            hosts.set_current(connector.clone());
+            if former.as_ref().is_some_and(|former| former.address.location != location) {
+                let mut roster = self.roster.locked();
+                (roster.has_failed_over, roster.replicas, roster.last_count) = (true, 0, 0);
                 events::info!(address = %location, "moving to a new primary");
             }
-            hosts.set_current(connector.clone());
-            connector
-        });
-        let mut moved = Box::pin(watch.until_moved_from(location.clone()));
-        let result = tokio::select! {
-            result = connect_writable(&connector) => result,
-            // A frozen primary keeps the dial waiting.
-            () = &mut moved => Err(BackendError::not_sent("the primary changed while connecting")),
+            let result = tokio::select! {
+                result = connect_writable(&connector) => result,
+                // A frozen primary keeps the dial waiting.
+                () = watch.until_moved_from(&location) => Err(BackendError::not_sent("the primary changed while connecting")),
+            };
+            if self.roster.locked().has_connected {
+                break result;
+            }
+            // The sentinels in the URL may be a stale minority. Those that they announce have been queried while the client connected.
+            let end = *majority_deadline.get_or_insert(Instant::now() + MAJORITY_TIMEOUT);
+            let round_trip = result.as_ref().map_or(Duration::ZERO, |connected| connected.round_trip);
+            tokio::select! {
+                biased;
+                () = watch.confirm_by_majority() => {}
+                () = self.deadlines.sleep_until(end, round_trip) => {}
+            }
+            if std::mem::replace(&mut location, watch.primary().await?) == location {
+                break result;
+            }
         };
+        self.deadlines.clear();
         let Connected { connection, driver, protocol, round_trip } = result.map_err(|error| BackendError {
             cause: format!("the sentinels report the primary at {location}: {}", error.cause),
             ..error
         })?;
-        let driver = Box::pin(async {
+        self.roster.locked().has_connected = true;
+        let driver = Box::pin(async move {
             tokio::select! {
                 () = driver => {}
-                () = moved => {}
+                () = watch.until_moved_from(&location) => {}
             }
         });
         Ok(Connected { connection, driver, protocol, round_trip })
@@ -91,7 +113,7 @@ impl Sentinels {
         name: &str,
         in_url: &[Arc<Connector>],
     ) -> Result<Destination, BackendError> {
-        if self.0.locked().chosen().is_none() {
+        if self.roster.locked().chosen().is_none() {
             return Ok(Destination::Current);
         }
         let found = Arc::new(Mutex::new(Roster::default()));
@@ -100,7 +122,7 @@ impl Sentinels {
         let unconfirmed =
             |cause: &str| BackendError::not_sent(format!("the sentinels in the URL report {location}: {cause}"));
         {
-            let known = self.0.locked();
+            let known = self.roster.locked();
             if known.chosen() == Some(&location) {
                 return Ok(Destination::Current);
             }
@@ -115,29 +137,36 @@ impl Sentinels {
         Ok(Destination::Other(ServerId::Reported(id)))
     }
 
+    /// Records that a call waits for the dial, and needs `round_trips` more after it before its `deadline`.
+    pub(crate) fn note_deadline(&self, deadline: Instant, round_trips: u32) {
+        if !self.roster.locked().has_connected {
+            self.deadlines.add(deadline, round_trips);
+        }
+    }
+
     /// See [`Roster::grace_period_left`].
     pub(crate) fn grace_period_left(&self) -> Duration {
-        self.0.locked().grace_period_left()
+        self.roster.locked().grace_period_left()
     }
 
     /// Returns true once after a dial has gone to another primary than the one before.
     pub(crate) fn take_failover(&self) -> bool {
-        std::mem::take(&mut self.0.locked().has_failed_over)
+        std::mem::take(&mut self.roster.locked().has_failed_over)
     }
 
     /// Whether they do not report when they announced the primary.
     pub(crate) fn lack_failover_time(&self) -> bool {
-        self.0.locked().lacks_details()
+        self.roster.locked().lacks_details()
     }
 
     /// Takes the time since the first client has used the primary in place of that. It is never too long.
     pub(crate) fn record_promotion(&self, age: Duration) {
-        self.0.locked().assume_announced(age);
+        self.roster.locked().assume_announced(age);
     }
 
     /// Starts again from the sentinels in the URL. A dial that is in progress does so too.
     pub(crate) fn reset(&self) {
-        self.0.locked().reset();
+        self.roster.locked().reset();
     }
 }
 
@@ -157,22 +186,25 @@ struct Watch {
     /// The sentinels that have a query in `queries`.
     polled: Vec<Arc<Connector>>,
     queries: FuturesUnordered<BoxFuture<'static, (Session, Result<Report, BackendError>)>>,
+    /// The primary, if the latest answers settle it.
+    decision: Option<Location>,
 }
 
 impl Watch {
     fn new(name: &str, roster: Arc<Mutex<Roster>>) -> Watch {
-        Watch { name: name.to_owned(), roster, polled: Vec::new(), queries: FuturesUnordered::new() }
+        Watch { name: name.to_owned(), roster, polled: Vec::new(), queries: FuturesUnordered::new(), decision: None }
     }
 
     /// Waits until the sentinels agree on a primary, or all have answered or timed out.
     async fn primary(&mut self) -> Result<Location, BackendError> {
         loop {
-            if let Some(location) = self.next_decision().await {
-                return Ok(location);
+            if let Some(location) = &self.decision {
+                return Ok(location.clone());
             }
             if let Some(error) = self.roster.locked().explain_undecided(&self.name) {
                 return Err(error);
             }
+            self.next_decision().await;
         }
     }
 
@@ -185,13 +217,21 @@ impl Watch {
         }
     }
 
+    /// Waits until a majority of the deployment reports the same primary, or all known sentinels have answered or timed out.
+    async fn confirm_by_majority(&mut self) {
+        let is_open = |roster: &Roster| roster.lacks_majority() && roster.awaits_answer();
+        while is_open(&self.roster.locked()) {
+            self.next_decision().await;
+        }
+    }
+
     /// Waits until the sentinels agree on a primary other than `location`.
-    async fn until_moved_from(mut self, location: Location) {
+    async fn until_moved_from(&mut self, location: &Location) {
         while !self.next_decision().await.is_some_and(|reported| reported != location) {}
     }
 
     /// Waits for one more answer, and returns the primary if the answers settle it.
-    async fn next_decision(&mut self) -> Option<Location> {
+    async fn next_decision(&mut self) -> Option<&Location> {
         let known: Vec<_> = self.roster.locked().connectors().cloned().collect();
         for connector in known {
             if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &connector)) {
@@ -203,9 +243,9 @@ impl Watch {
         let mut roster = self.roster.locked();
         let has_answered = answer.is_ok();
         roster.record(&session.connector, answer);
-        let decision = roster.decide();
-        if has_answered && decision.is_some() && !roster.has_lost_majority() {
-            roster.confirmed_at = Some(Instant::now());
+        self.decision = roster.decide();
+        if has_answered && self.decision.is_some() {
+            roster.confirm();
         }
         if roster.connectors().any(|connector| Arc::ptr_eq(connector, &session.connector)) {
             let delay = if roster.is_dormant(&session.connector) { DORMANT_POLL_INTERVAL } else { POLL_INTERVAL };
@@ -213,7 +253,7 @@ impl Watch {
         } else {
             self.polled.retain(|connector| !Arc::ptr_eq(connector, &session.connector));
         }
-        decision
+        self.decision.as_ref()
     }
 
     fn schedule(&self, mut session: Session, after: Option<Duration>) {

@@ -8,6 +8,7 @@
 //! to another.
 
 mod blindness;
+mod deadlines;
 mod discovery;
 mod examine;
 mod roster;

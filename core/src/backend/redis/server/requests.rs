@@ -7,7 +7,7 @@ use crate::backend::redis::{info, sentinel};
 use crate::backend::redis::{reply::Reply, reply_shape::Shape, script::Call};
 use crate::backend::reply::Pong;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
+use crate::net::adaptive_timeout::{FIRST_CONNECT_TIMEOUT, REQUEST_ROUND_TRIPS};
 use crate::runtime::timeout::transfer_time;
 use futures_util::FutureExt;
 use redis::{Pipeline, RedisResult, Value};
@@ -48,6 +48,7 @@ impl Inner {
             let ready = match self.ready() {
                 Some(ready) => ready,
                 None => {
+                    call.wait_deadline.inspect(|deadline| self.note_deadline(*deadline, REQUEST_ROUND_TRIPS));
                     let ready = self.wait_for_session(started, self.timeouts.connect()).await;
                     if !sent {
                         deadline = Instant::now() + self.timeouts.after_connect(started.elapsed()) + allowance;

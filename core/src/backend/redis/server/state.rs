@@ -16,8 +16,9 @@ use crate::backend::subscriptions::Subscriptions;
 use crate::backend::supervisor::address_check::{AddressCheck, Policy};
 use crate::backend::supervisor::{Supervisor, admission::Admission};
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::{AdaptiveTimeout, MAX_SLOW_REPLY};
+use crate::net::adaptive_timeout::{AdaptiveTimeout, MAX_SLOW_REPLY, REQUEST_ROUND_TRIPS};
 use crate::net::credentials::REFRESH_EVERY;
+use crate::net::url::Location;
 use crate::runtime::backoff::Backoff;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::{Process, events};
@@ -248,8 +249,18 @@ impl Inner {
 
     /// Like [`Inner::ready`], but waits for the connection until `timeout` after `started`.
     pub(super) async fn wait_for_session(&self, started: Instant, timeout: Duration) -> Result<Session, BackendError> {
+        // A fixed timeout also covers the request.
+        let round_trips = if self.timeouts.is_fixed() { REQUEST_ROUND_TRIPS } else { 0 };
+        self.note_deadline(started + timeout.min(self.timeouts.until_down()), round_trips);
         let session = timeout_at(started + timeout, self.supervisor.connection()).await;
         session.map_err(|_| self.connect_timeout_error(timeout))??.if_responsive()
+    }
+
+    /// Keeps a first dial from waiting for more sentinels than a call has time for.
+    pub(super) fn note_deadline(&self, deadline: Instant, round_trips: u32) {
+        if matches!(self.route.address.location, Location::Sentinel { .. }) {
+            self.route.sentinels.note_deadline(deadline, round_trips);
+        }
     }
 
     /// Explains why there is no connection after `timeout`.
