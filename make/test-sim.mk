@@ -13,6 +13,8 @@ FIRST_CLOSING_SEEDS := 800000000 2800000000
 FIRST_RECONNECT_SEED := 900000000
 # In those from here on, a rate limit on a quorum is overloaded.
 FIRST_FLOOD_SEED := 600000000
+# In those from here on, a primary and one of its sentinels are cut off from the other servers.
+FIRST_PARTITION_SEED := 500000000
 # In those from here on, the locks are in a database. The range repeats among the seeds of both kinds of job.
 FIRST_DATABASE_SEED := 700000000
 FIRST_DATABASE_JOB_SEEDS := 1700000000 2700000000
@@ -35,6 +37,7 @@ test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS o
 	for first in $(FIRST_CLOSING_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 60 || exit; done
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_RECONNECT_SEED) 20
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_FLOOD_SEED) 20
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_PARTITION_SEED) 40
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_DATABASE_SEED) 150
 	for first in $(FIRST_DATABASE_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 20 || exit; done
 

@@ -24,6 +24,7 @@ mod key_lifetimes;
 mod lease_ends;
 mod lines;
 mod lock_delay;
+mod partitions;
 mod quorum;
 mod races;
 mod rate_limits;

@@ -280,6 +280,16 @@ impl World {
 
     /// Promotes the replica. The old primary is down for a while, becomes a replica immediately, or stays a primary.
     pub fn fail_over(&mut self, old: usize, lasts: Us, random: u32) {
+        let both = match (random % 3, self.plan.servers) {
+            (0, Servers::Sentinels) => lasts + 2 * self.plan.recovery_time(),
+            (0, Servers::DnsName) => lasts,
+            _ => 0,
+        };
+        self.promote_replica(old, (random % 3 == 1).then_some(lasts), both, both);
+    }
+
+    /// The old primary is `down_for` a while, or stays a primary for the time `both`. Clients may get locks from it for the time `overlap`.
+    pub fn promote_replica(&mut self, old: usize, down_for: Option<Us>, both: Us, overlap: Us) {
         let (new, before) = (old ^ 1, self.holders(old));
         self.nodes[new].succeeded = self.replication_id(old);
         (self.primaries[old / 2], self.nodes[new].promoted) = (new, now());
@@ -287,13 +297,8 @@ impl World {
         self.nodes[new].engine.keyspace.read_only = false;
         self.slots.epoch += 1;
         self.record_event(Event::Started { node: new });
-        let both = match (random % 3, self.plan.servers) {
-            (0, Servers::Sentinels) => lasts + 2 * self.plan.recovery_time(),
-            (0, Servers::DnsName) => lasts,
-            _ => 0,
-        };
-        if random % 3 == 1 {
-            self.restart(old, Kind::RestartWithData, lasts);
+        if let Some(time) = down_for {
+            self.restart(old, Kind::RestartWithData, time);
         }
         self.nodes[old].engine.keyspace.read_only = both == 0;
         after(both, move |world| {
@@ -306,7 +311,7 @@ impl World {
         // A client that is still connected from this server's previous term as primary does not notice the failover.
         let noticed = self.connections_where(|it| it.node == new).is_empty();
         if self.plan.confirm_replicas && (noticed || self.fences.1 == 0) {
-            return self.excuse(Guarantee::Durability, both);
+            return self.excuse(Guarantee::Durability, overlap);
         }
         let guarded = self.plan.restart_guard == Some(true) && both == 0 && noticed && !self.is_cluster();
         self.record_lost_locks(&before, new, guarded);
@@ -314,8 +319,8 @@ impl World {
             self.defeat_guard();
         }
         if both > 0 {
-            self.excuse(Guarantee::OnePrimary, both);
+            self.excuse(Guarantee::OnePrimary, overlap);
         }
-        self.record_data_loss(both, guarded);
+        self.record_data_loss(overlap, guarded);
     }
 }

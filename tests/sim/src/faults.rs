@@ -63,6 +63,8 @@ pub enum Kind {
     MoveName,
     /// A failover, or a restart from a snapshot, loses the writes of the last seconds.
     LoseRecentWrites,
+    /// The primary and the sentinel `node` lose the other servers. It is in `partitions.rs`.
+    CutOffPrimary,
 }
 
 #[derive(Debug, Clone, Copy, Hash)]
@@ -121,6 +123,7 @@ impl World {
             LostCommand | LostReply | DisconnectInFlight | LateCommand => fault.random % 7,
             Abandon | Break => 0,
             PauseWrites | NoReplicas | MoveName | LoseRecentWrites => return self.maintain(fault),
+            CutOffPrimary => return self.partition_servers(fault),
             _ => return self.inject(Fault { process, ..fault }),
         };
         self.machines[process].pending_faults.push((fault, skipped_triggers));

@@ -17,6 +17,7 @@ mod malformed;
 mod names;
 mod network;
 mod options;
+mod partitions;
 mod plan;
 mod reports;
 mod search;

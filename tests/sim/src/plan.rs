@@ -4,6 +4,7 @@ use crate::clock::{Clock, MS, SECOND, Us};
 use crate::database::Database;
 use crate::faults::{Fault, Kind};
 use crate::maintenance::{self, Maintenance};
+use crate::partitions;
 use fastrand::Rng;
 
 /// The topology of the servers.
@@ -53,6 +54,8 @@ const CLOSING_SEEDS: std::ops::Range<u64> = 800_000_000..900_000_000;
 const DATABASE_SEEDS: std::ops::Range<u64> = 700_000_000..800_000_000;
 /// In these seeds, a rate limit on a quorum gets far more calls than it allows.
 pub const FLOOD_SEEDS: std::ops::Range<u64> = 600_000_000..700_000_000;
+/// In these seeds, the primary and one sentinel are cut off from the other servers, and URLs may have only one sentinel.
+const PARTITION_SEEDS: std::ops::Range<u64> = 500_000_000..600_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -89,6 +92,8 @@ pub struct Plan {
     pub maintenance: Maintenance,
     /// Whether each process closes its client after a while, and is replaced.
     pub closes: bool,
+    /// Whether its faults are those of [`partitions`].
+    pub partitions: bool,
     /// No work and no fault starts after this time.
     pub end: Us,
     /// Whether this is a scripted case. Its clocks are exact, and every message takes exactly `latency`.
@@ -138,11 +143,13 @@ impl Plan {
             maintenance: Maintenance::of(seed, servers),
             // `quorlock run` does not drain its client.
             closes: workload != JobLock && CLOSING_SEEDS.contains(&(seed % FIRST_JOB_SEED)),
+            partitions: false,
             end: 30 * SECOND + 15 * ttl,
             scripted: false,
         };
         let plan = if DATABASE_SEEDS.contains(&(seed % FIRST_JOB_SEED)) { plan.without_redis() } else { plan };
         let plan = if FLOOD_SEEDS.contains(&seed) { plan.flooded() } else { plan };
+        let plan = if PARTITION_SEEDS.contains(&seed) { plan.partitioned() } else { plan };
         // Each job is a process.
         let plan = if workload == JobLock { Plan { processes: plan.processes + 2, workers: 1, ..plan } } else { plan };
         // Five machines fire a scheduled job, in one seed of ten for 200 ticks.
@@ -166,6 +173,25 @@ impl Plan {
             malformed_replies: false,
             maintenance: Maintenance::Never,
             end: 2 * self.end,
+            ..self
+        }
+    }
+
+    /// Moves the locks behind sentinels, and leaves time for several partitions. A cut-off client checks only its leases.
+    fn partitioned(self) -> Plan {
+        use Workload::*;
+        let rng = &mut seeded_rng(self.seed, "partitioned", 0);
+        Plan {
+            servers: Servers::Sentinels,
+            workload: pick(rng, &[Lock, Lock, MultiLock, RwLock, Semaphore, Election]),
+            delay: 0,
+            confirm_replicas: rng.u8(..4) == 0,
+            new_deployment: None,
+            mixed_exact_keys: false,
+            malformed_replies: false,
+            maintenance: Maintenance::Never,
+            partitions: true,
+            end: 90 * SECOND + 6 * self.ttl,
             ..self
         }
     }
@@ -216,6 +242,7 @@ impl Plan {
             malformed_replies: false,
             maintenance: Maintenance::Never,
             closes: false,
+            partitions: false,
             end: 0,
             scripted: true,
         }
@@ -232,6 +259,10 @@ impl Plan {
 
     /// Returns the faults, which come in bursts of a few kinds, with time to recover in between.
     pub fn faults(&self) -> Vec<Fault> {
+        // Other faults would only add excuses.
+        if self.partitions {
+            return partitions::schedule(self);
+        }
         let rng = &mut seeded_rng(self.seed, "faults", 0);
         let possible = Kind::possible(self);
         let kinds: Vec<_> = (0..rng.usize(1..=5)).map(|_| pick(rng, &possible)).collect();

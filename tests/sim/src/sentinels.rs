@@ -12,20 +12,20 @@ use std::ops::Range;
 use tokio::task::spawn_local;
 
 /// The sentinels' node numbers.
-const NODES: Range<usize> = 2..5;
+pub const NODES: Range<usize> = 2..5;
 
 /// Where the sentinels' knowledge differs from the truth.
 #[derive(Default)]
 pub struct Sentinels {
     /// The sentinel that misses failovers, and the primary and epoch that it still reports.
-    stale: Option<(usize, usize, u64)>,
+    pub stale: Option<(usize, usize, u64)>,
     /// The only sentinel that knows the primary, while the others answer null.
     only_informed: Option<usize>,
 }
 
 /// Starts the one kind of sentinel fault that this seed has, if any.
 pub fn start_faults(plan: Plan) {
-    if plan.servers != Servers::Sentinels {
+    if plan.servers != Servers::Sentinels || plan.partitions {
         return;
     }
     let mut rng = seeded_rng(plan.seed, "sentinels", 0);

@@ -35,6 +35,8 @@ pub struct Node {
     pub replicated: Option<u64>,
     /// Replication is stalled until this time.
     pub lags_until: Us,
+    /// Since when its replica has not reported, during a partition.
+    pub cut_off_since: Option<Us>,
     /// The send time of the last command that it ran.
     pub last_sent: Us,
     /// The commands and subcommands that its ACL forbids.
@@ -72,6 +74,7 @@ impl Node {
                 saved,
                 replicated,
                 lags_until,
+                cut_off_since: None,
                 last_sent,
                 denied: Vec::new(),
                 commands: Vec::new(),
@@ -177,14 +180,16 @@ impl World {
     }
 
     fn info(&self, node: usize) -> Reply {
-        let Node { engine, clock, started_at, promoted, succeeded, .. } = &self.nodes[node];
+        let Node { engine, clock, started_at, promoted, succeeded, cut_off_since, .. } = &self.nodes[node];
         let mode = if self.is_cluster() { "cluster" } else { "standalone" };
         let role = if engine.keyspace.read_only { "slave" } else { "master" };
         let (run, up, id) = (self.run_id(node), clock.read() / SECOND - started_at / SECOND, self.replication_id(node));
         let former = if *promoted == 0 { "0" } else { succeeded };
         let replica = self.nodes.get(node ^ 1).filter(|_| self.has_replicas() && self.is_primary(node));
         let is_followed = replica.is_some_and(|it| it.engine.keyspace.read_only && it.started <= now());
-        let replica = if is_followed { "slave0:state=online,lag=0\n" } else { "" };
+        // A primary that is cut off does not see a promotion. Redis counts the lag in whole seconds of its clock.
+        let lag = cut_off_since.map(|since| now() / SECOND - since / SECOND).or(is_followed.then_some(0));
+        let replica = lag.map(|lag| format!("slave0:state=online,lag={lag}\n")).unwrap_or_default();
         Reply::text(format!(
             "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n{replica}\
              master_replid:{id}\nmaster_replid2:{former}\nserver_time_usec:{}\n",

@@ -11,6 +11,7 @@ use crate::clock::{MS, SECOND, Us, duration, now, sleep};
 use crate::faults::Kind;
 use crate::history::{Call, End, Event, Guarantee, Mode};
 use crate::options::ClientConfig;
+use crate::partitions;
 use crate::plan::{PERMITS, Plan, Workload, pick, seeded_rng};
 use crate::reports::{Report, report};
 use crate::world::{record_event, with};
@@ -53,7 +54,8 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
         confirm_replicas: Some(plan.confirm_replicas.into()),
         ..ClientOptions::default()
     };
-    let client = Client::with_options(plan.urls(), options).expect("a client");
+    let urls = if plan.partitions { vec![partitions::url(&plan, process)] } else { plan.urls() };
+    let client = Client::with_options(urls, options).expect("a client");
     let worker = |worker| {
         let rng = seeded_rng(plan.seed, "worker", process * plan.workers + worker);
         Worker {
@@ -84,7 +86,8 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
 impl Worker {
     async fn run(mut self) {
         let max_pause = pick(&mut self.rng, &[self.plan.ttl / 20, self.plan.ttl / 3, self.plan.ttl]);
-        if self.plan.closes {
+        // A first call with a short `wait` would not wait for more sentinels.
+        if self.plan.closes || self.plan.partitions {
             self.wait_until_ready().await;
         }
         let mut is_last = false;

@@ -34,7 +34,16 @@ pub async fn client_with(options: impl FnOnce(ClientBuilder) -> ClientBuilder) -
 
 /// Starts a process whose client has not been used. [Spawn](Process::spawn) its first call, which ties the client to the calling process.
 pub fn unconnected_client(options: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Process {
-    let (number, urls) = with(|world| (world.start_process(world.machines.len()), world.plan.urls()));
+    start(with(|world| world.plan.urls()), options)
+}
+
+/// Like [`unconnected_client`], with another URL for the same servers. The host `nN` is the server N.
+pub fn unconnected_client_of(url: &str, options: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Process {
+    start(vec![url.to_owned()], options)
+}
+
+fn start(urls: Vec<String>, options: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Process {
+    let number = with(|world| world.start_process(world.machines.len()));
     Process { number, client: options(Client::builder(urls)).build().expect("the options are valid") }
 }
 

@@ -90,6 +90,11 @@ impl Server {
         with(|world| world.fail_over(self.0, micros(super::FOREVER), 0));
     }
 
+    /// Cuts this primary and `sentinel` off from the other servers permanently. Clients still reach all of them.
+    pub fn cut_off_with(self, sentinel: Server) {
+        with(|world| world.cut_off_primary(sentinel.0, micros(super::FOREVER)));
+    }
+
     /// Makes this server writable, and lets the name or the proxy lead to it.
     pub fn take_name(self) {
         self.node(|node| node.engine.keyspace.read_only = false);

@@ -1,0 +1,207 @@
+//! The primary and one sentinel are cut off from the replica and the other sentinels. Also the URL with one sentinel, which may be that one.
+
+use crate::support::*;
+use quorlock::ErrorKind::Unavailable;
+use quorlock::{ClientBuilder, Lease, LockOptions, Result, Wait};
+use quorlock_sim::case::*;
+use std::time::Duration;
+
+const ALL_HOSTS: &str = "redis+sentinel://n2,n3,n4/primary";
+const ONE_HOST: &str = "redis+sentinel://n2/primary";
+const NO_WAIT: Duration = Duration::ZERO;
+
+fn other_sentinels() -> [Server; 2] {
+    [server(3), server(4)]
+}
+
+/// Starts a client with one host in its URL, whose packets to the announced sentinels are dropped.
+fn client_behind_nat(options: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Process {
+    let client = unconnected_client_of(ONE_HOST, options);
+    other_sentinels().into_iter().for_each(|sentinel| client.partition_from(sentinel, FOREVER));
+    client
+}
+
+fn acquire(client: &Process, name: &str, wait: impl Into<Wait>) -> Task<Result<Lease>> {
+    client.spawn(client.lock(name).wait(wait).acquire())
+}
+
+async fn running_client(url: &str) -> Process {
+    let client = unconnected_client_of(url, |it| it);
+    release(&acquire(&client, "b", NO_WAIT).await.unwrap()).await;
+    client
+}
+
+/// Lets the other sentinels fail over, and returns a holder on the new primary once the grace period is over.
+async fn holder_after_failover() -> (Process, Lease) {
+    advance(secs(10)).await;
+    server(0).cut_off_with(server(2));
+    server(0).fail_over_and_keep_running();
+    advance(secs(10)).await;
+    let holder = holder().await;
+    assert!(server(1).has("lock:{a}") && !server(0).has("lock:{a}"));
+    holder
+}
+
+/// The clients start 250 ms apart, so that the cut meets their queries and their counts of the replicas at every phase.
+#[test]
+fn a_client_that_is_cut_off_with_the_primary_gets_no_lock_after_three_seconds() {
+    for url in [ALL_HOSTS, ONE_HOST] {
+        case(Sentinels, async || {
+            let (start, mut clients) = (Stopwatch::start(), Vec::new());
+            for number in 0..20 {
+                start.advance_to(250 * number).await;
+                clients.push(running_client(url).await);
+            }
+            start.advance_to(12_000).await;
+            server(0).cut_off_with(server(2));
+            for client in &clients {
+                [1, 3, 4].into_iter().for_each(|far| client.partition_from(server(far), FOREVER));
+            }
+            for time in [15_000, 30_000, 90_000] {
+                start.advance_to(time).await;
+                let attempts = clients.iter().enumerate().map(|(n, it)| acquire(it, &format!("{n}/{time}"), NO_WAIT));
+                for attempt in attempts.collect::<Vec<_>>() {
+                    assert_fails(Unavailable, attempt.await);
+                }
+            }
+        });
+    }
+}
+
+/// The replica's connection is reset, so it leaves the count before the client can know that it is blind.
+#[test]
+fn one_low_count_of_the_replicas_does_not_end_their_check() {
+    case(Sentinels, async || {
+        let client = running_client(ALL_HOSTS).await;
+        advance(ms(4_900)).await;
+        server(1).stop(FOREVER);
+        other_sentinels().into_iter().for_each(|sentinel| client.partition_from(sentinel, FOREVER));
+        advance(secs(60)).await;
+        assert_fails(Unavailable, acquire(&client, "a", NO_WAIT).await);
+    });
+}
+
+/// The other sentinels need seven messages to answer.
+#[test]
+fn a_new_client_with_one_stale_sentinel_finds_the_holder_on_the_new_primary() {
+    for detour in [0, 5, 30] {
+        case(Sentinels, async || {
+            let (_holder, lease) = holder_after_failover().await;
+            let new = unconnected_client_of(ONE_HOST, |it| it);
+            other_sentinels().into_iter().for_each(|sentinel| new.delay(sentinel, ms(detour)));
+            assert_fails(quorlock::ErrorKind::Busy, acquire(&new, "a", NO_WAIT).await);
+            advance(secs(20)).await;
+            lease.confirm().await.unwrap();
+            assert_eq!((scripts_after(server(0), 0), warnings()), (vec![], vec![]));
+        });
+    }
+}
+
+#[test]
+fn a_distant_client_with_one_stale_sentinel_gets_no_lock_from_the_old_primary() {
+    case(Sentinels, async || {
+        let (_holder, lease) = holder_after_failover().await;
+        set_latency(ms(50));
+        assert!(acquire(&unconnected_client_of(ONE_HOST, |it| it), "a", secs(5)).await.is_err(), "two holders");
+        lease.confirm().await.unwrap();
+    });
+}
+
+#[test]
+fn a_new_client_passes_over_a_stale_sentinels_primary_that_is_down_or_frozen() {
+    for disturb in [Server::stop, Server::freeze] {
+        case(Sentinels, async || {
+            let _holder = holder_after_failover().await;
+            disturb(server(0), FOREVER);
+            let new = unconnected_client_of(ONE_HOST, |it| it);
+            drop(takes(15..=30, acquire(&new, "b", NO_WAIT)).await.unwrap());
+        });
+    }
+}
+
+#[test]
+fn one_more_sentinel_of_three_ends_the_wait_of_a_new_client() {
+    case(Sentinels, async || {
+        server(4).freeze(FOREVER);
+        drop(takes(15..=20, acquire(&unconnected_client_of(ONE_HOST, |it| it), "a", NO_WAIT)).await.unwrap());
+        drop(takes(12..=16, acquire(&unconnected_client_of(ALL_HOSTS, |it| it), "b", NO_WAIT)).await.unwrap());
+    });
+}
+
+#[test]
+fn unreachable_announced_sentinels_delay_only_the_first_connection_by_250_ms() {
+    case(Sentinels, async || {
+        let client = client_behind_nat(|it| it);
+        drop(takes(262..=268, acquire(&client, "a", NO_WAIT)).await.unwrap());
+        advance(secs(5)).await;
+        client.disconnect();
+        drop(takes(2..=20, acquire(&client, "b", NO_WAIT)).await.unwrap());
+    });
+}
+
+#[test]
+fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_timeout() {
+    for timeout in [30, 100, 300] {
+        case(Sentinels, async || {
+            let half = timeout / 2..=timeout / 2 + 10;
+            drop(takes(half.clone(), acquire(&client_behind_nat(|it| it), "a", ms(timeout))).await.unwrap());
+            let client = client_behind_nat(|it| it.server_timeout(ms(timeout)));
+            drop(takes(half, acquire(&client, "b", NO_WAIT)).await.unwrap());
+        });
+    }
+}
+
+#[test]
+fn a_short_timeout_of_another_first_call_also_allows_for_unreachable_sentinels() {
+    case(Sentinels, async || {
+        let client = client_behind_nat(|it| it);
+        let both = client.lock_all(["a", "b"], LockOptions::default()).unwrap().wait(ms(100));
+        drop(client.spawn(both.acquire()).await.unwrap());
+        let client = client_behind_nat(|it| it);
+        let pinging = client.clone();
+        assert!(client.spawn(async move { pinging.ping(ms(100)).await }).await.unwrap()[0].answer.is_ok());
+    });
+}
+
+#[test]
+fn a_call_that_begins_during_the_wait_for_more_sentinels_shortens_it() {
+    case(Sentinels, async || {
+        let client = client_behind_nat(|it| it);
+        let patient = acquire(&client, "a", Wait::Forever);
+        advance(ms(50)).await;
+        drop(takes(45..=55, acquire(&client, "b", ms(100))).await.unwrap());
+        drop(patient.await.unwrap());
+    });
+}
+
+#[test]
+fn a_call_that_has_timed_out_does_not_shorten_the_wait_for_more_sentinels() {
+    case(Sentinels, async || {
+        let client = client_behind_nat(|it| it);
+        let (impatient, patient) = (acquire(&client, "a", ms(1)), acquire(&client, "b", Wait::Forever));
+        drop(takes(262..=270, patient).await.unwrap());
+        assert_fails(Unavailable, impatient.await);
+    });
+}
+
+/// The round trip is 100 ms.
+#[test]
+fn the_first_call_of_a_distant_client_allows_for_unreachable_sentinels() {
+    for wait in [NO_WAIT, secs(1)] {
+        case(Sentinels, async || {
+            set_latency(ms(50));
+            drop(acquire(&client_behind_nat(|it| it), "a", wait).await.unwrap());
+        });
+    }
+}
+
+#[test]
+fn a_new_client_waits_500_ms_for_a_sentinel_that_could_end_the_grace_period() {
+    case(Sentinels, async || {
+        advance(secs(10)).await;
+        server(0).fail_over();
+        let client = unconnected_client_of(ALL_HOSTS, |it| it);
+        client.partition_from(server(4), FOREVER);
+        assert_fails(Unavailable, takes(505..=520, acquire(&client, "a", NO_WAIT)).await);
+    });
+}
