@@ -343,7 +343,7 @@ impl Etcd {
     async fn write_waiter(&self, contender: Contender<'_>, join: impl Fn(u64) -> Txn) -> DbResult<(u64, TxnResponse)> {
         let prefix = self.waiter_prefix(contender.key);
         loop {
-            let (lease, age) = self.waiter_leases.get(&prefix, &self.grpc).await?;
+            let (lease, age) = self.waiter_leases.get(&prefix, contender.token, &self.grpc).await?;
             // An idle lease could otherwise expire during a slow write, and the waiter would lose its position.
             if age > 2 * RENEWAL_INTERVAL {
                 self.start_keep_alive(lease);

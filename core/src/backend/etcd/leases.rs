@@ -79,6 +79,7 @@ impl Leases {
     /// Forgets the leases of earlier connections, unless they are in doubt.
     ///
     /// The cluster may have been restored from a snapshot in which a lease still has an earlier key. Reuse would keep that key alive.
+    /// And copies of this process's snapshot, which all reconnect, would share the idle leases.
     pub(super) fn begin_connection(&mut self) {
         self.idle.clear();
         self.in_use.retain(|_, lease| lease.unanswered_writes > 0);

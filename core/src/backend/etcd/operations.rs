@@ -73,6 +73,7 @@ impl DatabaseSession for Etcd {
             }
             // This comes last, because the previous connection may be in use until the login has ended.
             etcd.leases.locked().begin_connection();
+            etcd.waiter_leases.begin_connection(database);
             let unused = lease.and_then(|lease| etcd.leases.locked().add_idle(lease));
             unused.into_iter().for_each(|lease| etcd.revoke_later(lease));
             etcd.epoch.store(epoch?.unwrap_or_default().fence(), Ordering::Relaxed);

@@ -4,7 +4,8 @@
 //! expires.
 //!
 //! A key can outlive its waiter, if its write arrives late, its release fails, or a snapshot restores it. The other waiters would keep it
-//! alive, so the client looks for such keys regularly.
+//! alive, so the client looks for such keys regularly. It recognizes them by their lease, because copies of a process's memory snapshot
+//! share the client's ID.
 
 use super::grpc::{Grpc, Txn, with_prefix};
 use crate::backend::database::{Database, DbResult};
@@ -36,12 +37,15 @@ struct WaiterLease {
     swept: Instant,
     /// The revision of each waiter's key, by token.
     revisions: HashMap<String, u64>,
+    /// The token for which it was last requested. That key may exist without being in `revisions`.
+    latest_token: String,
 }
 
 impl WaiterLease {
     fn new(id: Option<u64>) -> WaiterLease {
         let now = Instant::now();
-        WaiterLease { id: Arc::new(OnceCell::new_with(id)), renewed: now, swept: now, revisions: HashMap::new() }
+        let (revisions, latest_token) = Default::default();
+        WaiterLease { id: Arc::new(OnceCell::new_with(id)), renewed: now, swept: now, revisions, latest_token }
     }
 
     fn is_usable(&self) -> bool {
@@ -54,8 +58,14 @@ impl WaiterLease {
 }
 
 impl WaiterLeases {
+    /// Forgets the leases that no waiter needs. Each copy of a process's snapshot has to reconnect, so no two copies then share a lease.
+    pub(super) fn begin_connection(&self, database: &Database) {
+        let is_waiting = |token: &String| database.setup.observer.is_waiting(token);
+        self.0.locked().retain(|_, lease| lease.revisions.keys().chain([&lease.latest_token]).any(is_waiting));
+    }
+
     /// Returns the lease for a new waiter, and the time since its last renewal.
-    pub(super) async fn get(&self, prefix: &str, grpc: &Grpc) -> DbResult<(u64, Duration)> {
+    pub(super) async fn get(&self, prefix: &str, token: &str, grpc: &Grpc) -> DbResult<(u64, Duration)> {
         let (id, age) = {
             let mut leases = self.0.locked();
             if leases.len() == leases.capacity() {
@@ -65,6 +75,7 @@ impl WaiterLeases {
             if !lease.is_usable() {
                 *lease = WaiterLease::new(None);
             }
+            token.clone_into(&mut lease.latest_token);
             (lease.id.clone(), lease.renewed.elapsed())
         };
         let grant = || async { grpc.grant_any(WAITER_TTL).await.map(|granted| granted.lease) };
@@ -139,7 +150,7 @@ impl WaiterLeases {
             Ok(Ok(_)) => {
                 self.update(&prefix, |lease| lease.renewed = Instant::now());
                 if self.update(&prefix, |lease| lease.swept.elapsed() >= WAITER_TTL) == Some(true) {
-                    let _ = timeout(RENEWAL_INTERVAL, self.sweep(&prefix, database, grpc)).await;
+                    let _ = timeout(RENEWAL_INTERVAL, self.sweep(&prefix, id, database, grpc)).await;
                 }
                 None
             }
@@ -148,8 +159,9 @@ impl WaiterLeases {
         first.inspect(|token| database.wake(token, 100));
     }
 
-    /// Deletes this client's keys that have no waiter. It lists them only if their number shows that there are any.
-    async fn sweep(&self, prefix: &str, database: &Database, grpc: &Grpc) -> DbResult<()> {
+    /// Deletes the keys of the lease `id` that have no waiter. It lists them only if their number shows that there may be any. A key with
+    /// another lease expires by itself, or belongs to another copy of this process.
+    async fn sweep(&self, prefix: &str, id: u64, database: &Database, grpc: &Grpc) -> DbResult<()> {
         let (observer, own) = (&database.setup.observer, with_prefix(&[prefix, database.client()].concat()));
         let stored = grpc.run(Txn::default().list_first(&own)).await?.count;
         let waiting = self.update(prefix, |lease| {
@@ -159,7 +171,7 @@ impl WaiterLeases {
         });
         if stored > waiting.unwrap_or_default() {
             let mut entries = grpc.run(Txn::default().list(&own)).await?.entries;
-            entries.retain(|entry| !observer.is_waiting(entry.token()));
+            entries.retain(|entry| entry.lease == id && !observer.is_waiting(entry.token()));
             // A transaction has at most 128 operations.
             for batch in entries.chunks(100) {
                 grpc.run(batch.iter().fold(Txn::default(), |txn, entry| txn.delete(&entry.key))).await?;
