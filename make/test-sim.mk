@@ -15,6 +15,9 @@ FIRST_RECONNECT_SEED := 900000000
 FIRST_FLOOD_SEED := 600000000
 # In those from here on, a primary and one of its sentinels are cut off from the other servers.
 FIRST_PARTITION_SEED := 500000000
+# In those from here on, some clients have the same ID, as copies of a memory snapshot do: with the usual programs, and with both kinds of job.
+FIRST_COPY_SEED := 400000000
+FIRST_COPY_JOB_SEEDS := 1400000000 2400000000
 # In those from here on, the locks are in a database. The range repeats among the seeds of both kinds of job.
 FIRST_DATABASE_SEED := 700000000
 FIRST_DATABASE_JOB_SEEDS := 1700000000 2700000000
@@ -38,6 +41,8 @@ test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS o
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_RECONNECT_SEED) 20
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_FLOOD_SEED) 20
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_PARTITION_SEED) 40
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_COPY_SEED) 60
+	for first in $(FIRST_COPY_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 10 || exit; done
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_DATABASE_SEED) 150
 	for first in $(FIRST_DATABASE_JOB_SEEDS); do $(PYTHON) tests/sim/mutants.py --none search $$first 20 || exit; done
 

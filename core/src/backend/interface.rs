@@ -75,6 +75,10 @@ pub(crate) trait Locks {
     fn roll_back(&self, request: Release<'_>, retry_for: Duration);
     /// Makes the backend repeat this release if a restart or a failover may have undone it within `ttl`. The token must never be used again.
     fn remember_release(&self, _request: Release<'_>, _ttl: Duration) {}
+    /// Whether this process remembers a release of `token`, and its delay is over. Only a backend that hands locks off is asked.
+    fn has_released(&self, _token: &str) -> bool {
+        false
+    }
     /// Replaces the holder's token. Replies whether the old token held the lock.
     fn adopt(&self, request: &Adopt<'_>) -> Response<bool>;
     /// Issues a new fence, which makes the current holder's fence stale. With a `proposal_us` of 0, the server's clock decides.

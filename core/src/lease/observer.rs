@@ -60,8 +60,10 @@ impl Observer for ClientObserver {
                 // The lease has a majority without this server, but is safer with it.
                 Some(lock) if lock.key() == key => lock.claim_late_handoff(server),
                 Some(_) => {}
-                None if client.left_locks.contains(token) => {}
-                // A delayed request has put a finished wait back in the queue. Release its grant, so that the next waiter is not held up.
+                // The lock may be in use: its lease may have been exported, or another copy of this process's snapshot may hold it.
+                None if !client.backends[server].has_released(token) => {}
+                // A delayed request or a failed rollback has left a finished wait in the queue. Release its grant, so that the next waiter
+                // is not held up.
                 None => {
                     if let Some(keys) =
                         Mode::from_token(token).and_then(|mode| keys::from_lock_key(key, &client.settings, mode))

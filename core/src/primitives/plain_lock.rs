@@ -338,10 +338,6 @@ impl Grant {
         // The lease may count as lost because its token or TTL was rewritten. Its drop must not free the lock then either.
         self.lease.handle(Event::Export);
         self.lease.handle(Event::LeaveToExpire);
-        for lock in self.lease.locks().filter(|lock| lock.token().as_bytes() != self.token && lock.client.is_current())
-        {
-            lock.client.left_locks.remove(lock.token());
-        }
         self.deadline.since(self.lease.first_lock().client.clock.now())
     }
 }

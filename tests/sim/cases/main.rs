@@ -9,6 +9,7 @@ mod blind_clients;
 mod bursts;
 mod cancellation;
 mod claims;
+mod copies;
 mod databases;
 mod drain;
 mod drop_ins;

@@ -12,7 +12,7 @@ mod time;
 pub use crate::database::Database;
 pub use crate::plan::Servers::{self, Cluster, DnsName, Quorum, Sentinels, Single};
 pub use logs::{logged, warnings};
-pub use process::{Process, Task, client, client_with, unconnected_client, unconnected_client_of};
+pub use process::{Process, Task, client, client_with, copy, unconnected_client, unconnected_client_of};
 pub use server::{Server, balance_name, server, servers, set_latency, set_lookup_time};
 pub use time::{FOREVER, Millis, Stopwatch, advance, assert_every, assert_within, ms, now, secs, takes, until};
 

@@ -44,6 +44,8 @@ pub struct System {
     clock: Clock,
     /// The current step of its wall clock.
     pub stepped: Cell<Us>,
+    /// Whether its client has the ID that all copies of one memory snapshot share.
+    pub is_copy: Cell<bool>,
     rng: RefCell<Rng>,
 }
 
@@ -58,6 +60,10 @@ impl sim::Machine for System {
 
     fn fill(&self, bytes: &mut [u8]) {
         self.rng.borrow_mut().fill(bytes);
+        // Only a client's ID has this size. A copy gets its own random bytes for everything else.
+        if self.is_copy.get() && bytes.len() == size_of::<u128>() {
+            bytes.fill(0xc0);
+        }
     }
 
     fn resolve(&self, host: &str) -> BoxFuture<'static, std::net::IpAddr> {
@@ -110,7 +116,8 @@ impl World {
         let mut rng = seeded_rng(self.plan.seed, "machine", process);
         let mut clock = self.plan.clock(&mut rng);
         clock.offset += self.plan.clock_error(instance);
-        let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
+        let (stepped, is_copy, rng) = (Cell::new(0), Cell::new(instance < self.plan.copies), RefCell::new(rng));
+        let system = &*Box::leak(Box::new(System { process, clock, stepped, is_copy, rng }));
         let core = sim::Process::on(system);
         let (paused_until, pending_faults, slow, partitioned_until, rejected, calls) = Default::default();
         spawn_local(tokio::task::unconstrained(run(process, core)));

@@ -56,6 +56,8 @@ const DATABASE_SEEDS: std::ops::Range<u64> = 700_000_000..800_000_000;
 pub const FLOOD_SEEDS: std::ops::Range<u64> = 600_000_000..700_000_000;
 /// In these seeds, the primary and one sentinel are cut off from the other servers, and URLs may have only one sentinel.
 const PARTITION_SEEDS: std::ops::Range<u64> = 500_000_000..600_000_000;
+/// In these seeds, some processes are copies of one memory snapshot. The range repeats among the seeds of both kinds of job.
+const COPY_SEEDS: std::ops::Range<u64> = 400_000_000..500_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -94,6 +96,8 @@ pub struct Plan {
     pub closes: bool,
     /// Whether its faults are those of [`partitions`].
     pub partitions: bool,
+    /// How many of the first processes, and their successors, share one client ID.
+    pub copies: usize,
     /// No work and no fault starts after this time.
     pub end: Us,
     /// Whether this is a scripted case. Its clocks are exact, and every message takes exactly `latency`.
@@ -144,6 +148,7 @@ impl Plan {
             // `quorlock run` does not drain its client.
             closes: workload != JobLock && CLOSING_SEEDS.contains(&(seed % FIRST_JOB_SEED)),
             partitions: false,
+            copies: if COPY_SEEDS.contains(&(seed % FIRST_JOB_SEED)) { 2 + seed as usize % 2 } else { 0 },
             end: 30 * SECOND + 15 * ttl,
             scripted: false,
         };
@@ -243,6 +248,7 @@ impl Plan {
             maintenance: Maintenance::Never,
             closes: false,
             partitions: false,
+            copies: 0,
             end: 0,
             scripted: true,
         }

@@ -161,17 +161,22 @@ impl World {
         let (before, after_push) =
             if self.plan.seed.is_multiple_of(2) { (Some(reply), None) } else { (None, Some(reply)) };
         before.into_iter().for_each(|reply| self.reply(id, reply));
+        self.send_messages(node);
+        after_push.into_iter().for_each(|reply| self.reply(id, reply));
+        if self.nodes[node].engine.keyspace.writes > writes {
+            self.connections[id].wrote = self.nodes[node].engine.keyspace.writes;
+            self.replicate(node);
+        }
+    }
+
+    /// Sends what the server has published to the subscribers.
+    pub fn send_messages(&mut self, node: usize) {
         for (channel, message) in std::mem::take(&mut self.nodes[node].engine.keyspace.published) {
             for at in if self.is_cluster() { 0..self.nodes.len() } else { node..node + 1 } {
                 for (to, push) in self.nodes[at].engine.pushes(&channel, &message) {
                     self.reply(to as usize, push);
                 }
             }
-        }
-        after_push.into_iter().for_each(|reply| self.reply(id, reply));
-        if self.nodes[node].engine.keyspace.writes > writes {
-            self.connections[id].wrote = self.nodes[node].engine.keyspace.writes;
-            self.replicate(node);
         }
     }
 

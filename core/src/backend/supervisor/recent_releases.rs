@@ -2,12 +2,16 @@
 //!
 //! A replica or a snapshot may have a lock but not its release. Nobody would renew or release that lock, so it would block its name until
 //! its TTL expires. A release affects only its own token, which is never used again, so it is safe to repeat.
+//!
+//! The log is also how a process knows that a token is its own and has ended. The client's ID does not show that: copies of a memory
+//! snapshot share it.
 
 use crate::backend::{keys, mode::Mode, reply::Response, request::Release};
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use futures_util::future::join_all;
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
+use std::hash::BuildHasher;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -26,9 +30,16 @@ pub(crate) struct RecentReleases {
     entries: VecDeque<Entry>,
     /// The token and the lock key of each entry.
     bytes: VecDeque<u8>,
+    /// The number of each token's newest entry, by the token's hash.
+    index: HashMap<u64, usize>,
+    /// How many entries and bytes have been forgotten. Numbers and offsets include them, and wrap around.
+    forgotten: usize,
+    forgotten_bytes: usize,
 }
 
 struct Entry {
+    token_hash: u64,
+    offset: usize,
     token_len: usize,
     key_len: usize,
     terms: Terms,
@@ -55,7 +66,8 @@ impl RecentReleases {
     /// Creates the log for one of a client's `servers`.
     pub(crate) fn new(servers: usize) -> RecentReleases {
         let capacity = (MAX_RELEASES / servers.next_power_of_two()).max(1);
-        RecentReleases { capacity, entries: VecDeque::new(), bytes: VecDeque::new() }
+        let (entries, bytes, index) = Default::default();
+        RecentReleases { capacity, entries, bytes, index, forgotten: 0, forgotten_bytes: 0 }
     }
 
     /// Records a release of a lock that expires within `ttl`. If the log is full, the oldest releases are forgotten.
@@ -66,19 +78,40 @@ impl RecentReleases {
                 || self.entries.len() >= self.capacity
                 || self.bytes.len() + size > self.capacity * BYTES_PER_RELEASE)
         {
-            self.bytes.drain(..oldest.token_len + oldest.key_len);
-            self.entries.pop_front();
+            self.forget_oldest();
         }
+        let (token_hash, offset) =
+            (self.index.hasher().hash_one(token), self.forgotten_bytes.wrapping_add(self.bytes.len()));
+        self.index.insert(token_hash, self.forgotten.wrapping_add(self.entries.len()));
         self.bytes.extend(token);
         self.bytes.extend(keys.lock.as_bytes());
         let terms = Terms { mode: keys.mode, expires: now + ttl, delayed_until: now + delay };
-        self.entries.push_back(Entry { token_len: token.len(), key_len: keys.lock.len(), terms });
+        self.entries.push_back(Entry { token_hash, offset, token_len: token.len(), key_len: keys.lock.len(), terms });
+    }
+
+    fn forget_oldest(&mut self) {
+        let Some(Entry { token_hash, token_len, key_len, .. }) = self.entries.pop_front() else { return };
+        if self.index.get(&token_hash) == Some(&self.forgotten) {
+            self.index.remove(&token_hash);
+        }
+        self.bytes.drain(..token_len + key_len);
+        self.forgotten = self.forgotten.wrapping_add(1);
+        self.forgotten_bytes = self.forgotten_bytes.wrapping_add(token_len + key_len);
+    }
+
+    /// Whether the log has a release of `token`, and the delay of the latest one is over. The cost does not depend on the log's length.
+    pub(crate) fn has_released(&self, token: &[u8], now: Moment) -> bool {
+        self.index.get(&self.index.hasher().hash_one(token)).is_some_and(|number| {
+            let entry = &self.entries[number.wrapping_sub(self.forgotten)];
+            let start = entry.offset.wrapping_sub(self.forgotten_bytes);
+            self.bytes.range(start..start + entry.token_len).eq(token) && entry.terms.delayed_until <= now
+        })
     }
 
     /// Returns the releases whose locks may not have expired, newest first: a failover most likely undid those.
     pub(crate) fn unexpired(&self, now: Moment) -> VecDeque<Released> {
         let (mut bytes, mut releases) = (self.bytes.iter().copied(), VecDeque::new());
-        for &Entry { token_len, key_len, terms } in &self.entries {
+        for &Entry { token_len, key_len, terms, .. } in &self.entries {
             let [token, key] = [token_len, key_len].map(|len| bytes.by_ref().take(len).collect::<Vec<_>>());
             if terms.expires > now {
                 releases.push_front(Released { token, key: String::from_utf8_lossy(&key).into_owned(), terms });
@@ -145,6 +178,38 @@ mod tests {
         assert_eq!(keys_at(&log, 6), ["lock:{später}", "lock:{long}"]);
         record(&mut log, "last", 30, 31);
         assert_eq!((log.entries.len(), keys_at(&log, 32)), (2, vec!["lock:{last}".to_owned()]));
+    }
+
+    fn record_token(log: &mut RecentReleases, token: &str, delay_s: u64, now_s: u64) {
+        let keys = keys::for_lock("a", &ClientOptions::default().resolve().unwrap()).unwrap();
+        let release = Release { keys: &keys, token: token.as_bytes(), delay: Duration::from_secs(delay_s) };
+        log.record(release, Duration::from_secs(30), at(now_s));
+    }
+
+    #[test]
+    fn a_token_counts_as_released_from_the_end_of_its_latest_delay() {
+        let mut log = RecentReleases::new(1);
+        record_token(&mut log, "twice", 0, 0);
+        record_token(&mut log, "once", 0, 0);
+        record_token(&mut log, "twice", 20, 20);
+        record_token(&mut log, "last", 0, 31);
+        let released =
+            |seconds| ["once", "twice", "last", "las"].map(|it| log.has_released(it.as_bytes(), at(seconds)));
+        assert_eq!([released(39), released(40)], [[false, false, true, false], [false, true, true, false]]);
+    }
+
+    #[test]
+    fn the_index_has_exactly_the_tokens_in_the_log() {
+        let near_overflow = usize::MAX - 100;
+        let mut log =
+            RecentReleases { forgotten: near_overflow, forgotten_bytes: near_overflow, ..RecentReleases::new(64) };
+        for newest in 0..300 {
+            record_token(&mut log, &newest.to_string(), 0, 0);
+            let found: Vec<_> =
+                (0..300).filter(|it: &usize| log.has_released(it.to_string().as_bytes(), at(0))).collect();
+            assert_eq!(found, Vec::from_iter((newest + 1usize).saturating_sub(log.capacity)..=newest));
+            assert_eq!(log.index.len(), found.len());
+        }
     }
 
     #[test]

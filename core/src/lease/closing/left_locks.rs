@@ -1,7 +1,7 @@
 //! The locks that stay taken although their leases have ended. One timer for each client forgets them when they expire.
 //!
-//! The exit releases some of them. Only the data for that release is kept, so a client that is dropped can close its connections; the exit
-//! then reconnects. The others are here because a delayed handoff notification for an unknown token makes the client release it.
+//! They are those that the exit may release. Only the data for that release is kept, so a client that is dropped can close its connections;
+//! the exit then reconnects.
 
 use crate::backend::{keys::Keys, request::Release};
 use crate::lease::holding::machine::ReleaseDelay;

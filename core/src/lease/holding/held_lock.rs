@@ -179,7 +179,7 @@ impl HeldLock {
             inner.undecided_release = inner.group.as_ref().map(|group| group.releases.enter());
         }
         if let Some(custody) = actions.custody.filter(|_| event != Event::DescriptorsClosed) {
-            self.record_custody(custody, &inner.state, now);
+            self.record_custody(custody, &inner.state);
         }
         let end = actions.ended.map(|end| self.count(end, now));
         if let (Some(group), Some(_)) = (&inner.group, actions.ended.and_then(End::lost_reason)) {

@@ -11,12 +11,9 @@ use crate::lease::closing::left_locks::{ExitRelease, LeftLock};
 use crate::lease::rollback::{release_in_background, remember_release};
 use crate::quorum::votes::{self, Verdict};
 use crate::quorum::{ballot::Ballot, per_server::PerServer};
-use crate::runtime::{clock::Moment, executor, sync::Locked};
+use crate::runtime::{executor, sync::Locked};
 use futures_util::future::{join, join_all};
 use std::{sync::Arc, time::Duration};
-
-/// The longest time that a handoff notification is expected to be delayed.
-const MAX_NOTIFICATION_DELAY: Duration = Duration::from_secs(30);
 
 /// A release that is about to be sent.
 struct Plan<'a> {
@@ -183,7 +180,7 @@ impl HeldLock {
     }
 
     /// Updates the client's record of a lock that outlasts its lease.
-    pub(super) fn record_custody(self: &Arc<Self>, custody: Custody, state: &LeaseState, now: Moment) {
+    pub(super) fn record_custody(self: &Arc<Self>, custody: Custody, state: &LeaseState) {
         let (client, validity) = (&self.client, state.validity());
         let (until, at_exit) = (validity.kept_until, || Some(Box::new(self.exit_release_in(state))));
         let left = match custody {
@@ -192,9 +189,7 @@ impl HeldLock {
                 LeftLock { until: until + validity.lock_delay, at_exit: at_exit(), connections }
             }
             Custody::Exit => LeftLock { until, at_exit: at_exit(), connections: None },
-            Custody::Nobody => {
-                LeftLock { until: until.min(now + MAX_NOTIFICATION_DELAY), at_exit: None, connections: None }
-            }
+            Custody::Nobody => return client.left_locks.remove(&self.token),
             Custody::Holder | Custody::Freed => return client.left_locks.cancel_exit_release(&self.token),
         };
         client.left_locks.insert(client, &self.token, left);

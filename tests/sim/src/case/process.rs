@@ -32,6 +32,13 @@ pub async fn client_with(options: impl FnOnce(ClientBuilder) -> ClientBuilder) -
     unconnected_client(options).connect().await
 }
 
+/// Like [`client`], but all copies have the same client ID, as if they were restored from one memory snapshot.
+pub async fn copy() -> Process {
+    let process = unconnected_client(|client| client);
+    with(|world| world.machines[process.number].system.is_copy.set(true));
+    process.connect().await
+}
+
 /// Starts a process whose client has not been used. [Spawn](Process::spawn) its first call, which ties the client to the calling process.
 pub fn unconnected_client(options: impl FnOnce(ClientBuilder) -> ClientBuilder) -> Process {
     start(with(|world| world.plan.urls()), options)

@@ -130,6 +130,12 @@ impl Server {
         reply
     }
 
+    /// Sends a message to the subscribers of a channel.
+    pub fn publish(self, channel: &str, message: &str) {
+        self.node(|node| node.engine.keyspace.published.push((channel.into(), message.into())));
+        with(|world| world.send_messages(self.0));
+    }
+
     /// Deletes a key that exists. The key of the lock `a` is `lock:{a}`.
     #[track_caller]
     pub fn delete(self, key: &str) {
