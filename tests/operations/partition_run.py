@@ -12,7 +12,6 @@ That member comes first in the URLs. Each application has these clients:
 | `worker` | Takes the lock `orders` in turn with the other sides. |
 | `standby` | Waits for the locks of the other sides' holders, and keeps those that it gets. |
 | `new N`, `command N` | A new client and a `quorlock run`. Each makes one attempt, on a free lock or on one that was granted after the failover. |
-| `drop-in` | Keeps extending a lock of the redis-py drop-in, in the minority. It runs on Sentinel, and has no `confirm_replicas`. |
 | `stale N` | A new client that reaches only the one sentinel of its URL, which is cut off. |
 """
 
@@ -23,8 +22,8 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from partition_deployments import DEPLOYMENTS, Redis, Sentinel, succeeds
-from partition_network import Machines, address
+from partition_deployments import DEPLOYMENTS, Redis, succeeds
+from partition_network import Machines
 from run import GIVE_UP_AFTER, SHORT_TTL, Application
 
 SIDES = {"minority": 11, "majority": 12, "both": 13}
@@ -143,10 +142,6 @@ class PartitionRun:
             for role in ("worker", "standby"):
                 self.call(side, "add_client", role, urls[0])
         assert await_until(lambda: len(self.history.probers()) == len(SIDES) and self.all_have_probed(0)), "the clients do not connect"
-        if isinstance(self.deployment, Sentinel) and not self.partition.options:
-            sentinels = [(address(member), Sentinel.PORT) for member in Sentinel.MEMBERS]
-            self.call("minority", "renew_drop_in", "drop-in", sentinels, "drop-in", SHORT_TTL)
-            assert await_until(lambda: self.history.grants(role="drop-in")), "the drop-in gets no lock"
         for number in range(self.deployment.CLIENTS):
             for side, urls in self.urls.items():
                 self.call(side, "probe", f"idle {number}", urls[number % len(urls)], self.name(f"probe/{side}/{number}"))

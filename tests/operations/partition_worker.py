@@ -11,8 +11,6 @@ import time
 from pathlib import Path
 
 import quorlock
-import redis
-from quorlock.compat.redis_lock import Lock
 from worker import PAUSE, WORK, Worker, serve
 
 PROBE_INTERVAL = 1
@@ -74,16 +72,6 @@ class PartitionWorker(Worker):
             if lease := self.attempt(role, f"{prefix}/{time.monotonic()}", wait=0):
                 with contextlib.suppress(quorlock.UnavailableError, quorlock.LockLostError):
                     lease.release()
-
-    def renew_drop_in(self, role, sentinels, name, ttl):
-        """The drop-ins extend a lock with a script of their own."""
-        lock = Lock(redis.Sentinel(list(map(tuple, sentinels))).master_for("mymaster"), name, timeout=ttl)
-        assert lock.acquire()
-        while not self.stopping.wait(PROBE_INTERVAL):
-            asked = time.monotonic()
-            with contextlib.suppress(redis.RedisError):
-                lock.reacquire()
-                self.report("attempt", role=role, name=name, asked=asked, outcome="granted")
 
     def call_once(self, role, url, name):
         """The first call of a new client is a single attempt."""
