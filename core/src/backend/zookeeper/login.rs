@@ -3,14 +3,14 @@
 //! A login ends with a write. That proves the password, the permissions and the server's majority. The server has then also applied
 //! whatever the session's earlier connections got through.
 //!
-//! A session belongs to the member that has validated it last, so a second handshake would take it from a login that then wins the race.
-//! Logins therefore race only up to their TCP and TLS connection, and resume the session one at a time.
+//! Logins race only up to their TCP and TLS connection, and then [take turns](super::turns) in resuming the session.
 
 use super::connection::{Connection, HEARTBEAT_INTERVAL, Handshake, SessionKey, report_delay};
 use super::layout::Layout;
 use super::protocol::{ANY_VERSION, AUTH, Acl, CLOSE_SESSION, GET_ACL, INVALID_ACL, Kind, Reader, SYNC, Txn, Writer};
 use super::session::{ClientState, Session, nodes_deleted};
 use super::stamp::BASE_LIFETIME;
+use super::turns::Turn;
 use super::waiters::Waiters;
 use crate::backend::database::{CALL_TIMEOUT, Database, DbFuture, DbResult, Node, Stream};
 use crate::error::backend::BackendError;
@@ -21,12 +21,10 @@ use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use futures_util::future::{try_join, try_join_all, try_join3};
-use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout};
 
 /// The session timeout to ask for. A crashed waiter blocks those behind it for this long.
@@ -35,9 +33,6 @@ const NOT_SERVING: &str = "the server closed the connection: it has no quorum, i
     or is not ZooKeeper";
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-
-/// The right to resume the session.
-type Turn<'a> = MutexGuard<'a, HashMap<Node, Duration>>;
 
 /// Returns the session timeout to ask for. Other libraries see only queue nodes, so with `exact_keys` it must cover the TTL.
 fn session_timeout(database: &Database) -> Duration {
@@ -85,38 +80,32 @@ pub(super) async fn log_in(database: &Arc<Database>, node: Node, login: Login) -
     };
     try_join(session.authenticate(login), session.prepare()).await?;
     *session.client.session.locked() = (session.connection.session.key.clone(), Some(session.id));
-    if let Some(mut timeouts) = turn {
-        timeouts.clear();
+    if let Some(turn) = turn {
+        turn.finish();
     }
     Ok((Arc::new(session), task))
 }
 
 /// Resumes the client's session, which keeps its waiters' positions, or starts a new one if there is none. For a resumed session, it also
-/// returns the guard that keeps other logins away from it.
+/// returns the turn, which keeps other logins away from it.
 async fn resume_session<'a>(
     database: &Database,
     node: Node,
     client: &'a ClientState,
-) -> DbResult<(Stream, Handshake, Option<Turn<'a>>)> {
+) -> DbResult<(Stream, Handshake, Option<Turn<'a, Node>>)> {
     client.session.locked().1 = None;
     let mut stream = open(database, node).await?;
-    let mut timeouts = client.handshake_timeouts.lock().await;
+    let turn = client.turns.take(node).await;
     let key = client.session.locked().0.clone();
-    if key.id != 0 {
-        // A frozen member must not keep the others waiting, but a slow one must succeed in the end.
-        let limit = timeouts.get(&node).map_or(database.call_timeout(), |last| 2 * *last);
-        let Ok(resumed) = timeout(limit, shake_hands(database, node, &mut stream, &key)).await else {
-            timeouts.insert(node, limit);
-            return Err(BackendError::not_sent(BackendError::timed_out(limit).cause));
-        };
-        if let Some(handshake) = resumed? {
-            return Ok((stream, handshake, Some(timeouts)));
+    if key.id == 0 {
+        drop(turn);
+    } else {
+        let (resumed, turn) = turn.run(database.call_timeout(), shake_hands(database, node, &mut stream, &key)).await?;
+        if let Some(handshake) = resumed {
+            return Ok((stream, handshake, Some(turn)));
         }
         client.session.locked().0 = SessionKey::default();
-        timeouts.clear();
-    }
-    drop(timeouts);
-    if key.id != 0 {
+        turn.finish();
         stream = open(database, node).await?;
     }
     let started = shake_hands(database, node, &mut stream, &SessionKey::default()).await?;

@@ -26,6 +26,7 @@ mod registry;
 mod session;
 mod stamp;
 mod sweep;
+mod turns;
 mod values;
 mod waiters;
 mod watch;

@@ -13,6 +13,7 @@ use super::protocol::{
 use super::record::Stored;
 use super::registry::{ABANDONED_AFTER, Own, Registry};
 use super::stamp::Base;
+use super::turns::Turns;
 use super::waiters::Waiters;
 use crate::backend::database::{Contender, Database, DbFuture, DbResult, Node};
 use crate::error::backend::BackendError;
@@ -31,8 +32,8 @@ pub(super) struct ClientState {
     pub registry: Registry,
     /// The session to resume, and the ID of the connection that may close it.
     pub session: Mutex<(SessionKey, Option<u64>)>,
-    /// For each node, the timeout that its last handshake has exceeded. Only the login that holds this mutex may resume the session.
-    pub handshake_timeouts: tokio::sync::Mutex<HashMap<Node, Duration>>,
+    /// Only the login that has the turn may resume the session.
+    pub turns: Turns<Node>,
     /// For each lock that is being broken, the node of its holder from another library.
     pub foreign_holders: Mutex<HashMap<String, String>>,
     pub readers: Mutex<Readers>,
