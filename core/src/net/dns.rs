@@ -151,6 +151,10 @@ impl HostResolver {
         state.replicas.push(address);
     }
 
+    pub(crate) fn is_replica(&self, address: SocketAddr) -> bool {
+        self.state.locked().replicas.contains(&address)
+    }
+
     /// Records whether an address that accepted a connection had a usable server.
     pub(crate) fn record_outcome(&self, address: SocketAddr, is_usable: bool) {
         let mut state = self.state.locked();

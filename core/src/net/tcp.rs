@@ -1,4 +1,4 @@
-//! Connects over TCP to the first of several addresses that answers (RFC 8305, "Happy Eyeballs").
+//! Opens TCP connections, and races attempts that start at intervals (RFC 8305, "Happy Eyeballs").
 
 use crate::error::backend::BackendError;
 use crate::runtime::sys;
@@ -15,11 +15,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an attempt runs alone before the next one starts too.
 pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const REFUSED: &str = "connection refused";
-
-/// Connects to one of `addresses`, which must not be empty.
-pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, BackendError> {
-    first_success(addresses.iter().map(|&address| connect_to(address))).await
-}
 
 /// Starts `attempts` at intervals, and returns the first success or else the last error. The other attempts are dropped.
 pub(crate) async fn first_success<T, F: Future<Output = Result<T, BackendError>>>(
@@ -81,6 +76,10 @@ mod tests {
     use super::*;
     use tokio::net::{TcpListener, TcpSocket};
     use tokio::time::Instant;
+
+    async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, BackendError> {
+        first_success(addresses.iter().map(|&address| connect_to(address))).await
+    }
 
     /// Returns an address that ignores connection attempts until the second value is dropped.
     async fn silent() -> (SocketAddr, impl Sized) {

@@ -2,6 +2,7 @@
 
 use super::certificate_names::CertificateNames;
 use super::connect_error::{ConnectError, closed_by_server, unknown_address};
+use super::peer::Peer;
 use super::pushes::{self, Pushes};
 use super::transcript::Transcript;
 use crate::backend::redis::info::{self, Info};
@@ -18,7 +19,6 @@ use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, RedisConnectionInfo, Value};
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -115,10 +115,10 @@ impl Connector {
         self.with_address(Address { location, ..self.address.clone() })
     }
 
-    /// Connects to `peer` if it is set. Otherwise resolves the host name, and stores the address that it reached in `peer`.
-    pub(super) async fn connect(&self, greeting: Greeting, login: &Login, peer: &mut Option<SocketAddr>) -> Attempt {
+    /// Opens one connection to `peer`, which comes from [`Connector::race`].
+    pub(super) async fn connect(&self, greeting: Greeting, login: &Login, peer: &Peer) -> Attempt {
         let sockets = &self.process.reactor.sockets;
-        let (host, port) = match &self.address.location {
+        let host = match &self.address.location {
             Location::Unix(path) => {
                 let stream = sys::connect(path).await.and_then(|stream| sockets.unix(stream));
                 let stream = stream.map_err(|error| tcp::connect_error(&error))?;
@@ -136,12 +136,12 @@ impl Connector {
                 let stream = dialling.await.map_err(|error| tcp::connect_error(&error))?;
                 return with_timeout(self.handshake(greeting, login, stream)).await;
             }
-            Location::Tcp { host, port, .. } => (host, *port),
+            Location::Tcp { host, .. } => host,
             _ => return Err(unknown_address().into()),
         };
         let mut mismatch = None;
         for (index, name) in self.certificate_names.candidates(host) {
-            match self.connect_tcp(greeting, login, (host, port), name, peer).await {
+            match self.connect_tcp(greeting, login, name, peer).await {
                 Err(ConnectError::NameMismatch(error)) => mismatch = mismatch.or(Some(error)),
                 result => return result.inspect(|_| self.certificate_names.note_match(index)),
             }
@@ -154,26 +154,31 @@ impl Connector {
         &self,
         greeting: Greeting,
         login: &Login,
-        (host, port): (&str, u16),
         #[cfg_attr(not(feature = "_tls"), expect(unused_variables))] name: &str,
-        peer: &mut Option<SocketAddr>,
+        peer: &Peer,
     ) -> Attempt {
-        let addresses = match *peer {
-            Some(peer) => vec![peer],
-            None => self.resolver.addresses(host, port).await?,
-        };
-        let stream = tcp::connect(&addresses).await?;
-        *peer = stream.peer_addr().ok();
+        let stream = tcp::connect_to(peer.address.ok_or_else(unknown_address)?).await?;
+        peer.note_connected();
         let stream = self.process.reactor.sockets.tcp(stream).map_err(|error| tcp::connect_error(&error))?;
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
             let handshakes = async {
-                let stream = start_tls(&tls.connector().await, name, stream, *peer).await?;
-                self.handshake(greeting, login, stream).await
+                let stream = start_tls(&tls.connector().await, name, stream, peer.address).await?;
+                self.handshake_in_turn(greeting, login, stream, peer).await
             };
             return with_timeout(handshakes).await;
         }
-        with_timeout(self.handshake(greeting, login, stream)).await
+        with_timeout(self.handshake_in_turn(greeting, login, stream, peer)).await
+    }
+
+    async fn handshake_in_turn<S>(&self, greeting: Greeting, login: &Login, mut stream: S, peer: &Peer) -> Attempt
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        peer.until_login_allowed(&mut stream).await?;
+        let attempt = self.handshake(greeting, login, stream).await;
+        peer.note_answer();
+        attempt
     }
 
     async fn handshake<S>(&self, greeting: Greeting, login: &Login, stream: S) -> Attempt
@@ -234,7 +239,7 @@ async fn start_tls(
     tls: &tokio_rustls::TlsConnector,
     host: &str,
     stream: sys::Socket,
-    peer: Option<SocketAddr>,
+    peer: Option<std::net::SocketAddr>,
 ) -> Result<tokio_rustls::client::TlsStream<sys::Socket>, ConnectError> {
     use super::connect_error::{expects_no_tls, tls_error};
     /// A plaintext server stays silent, waiting for the rest of what it takes for a command. After this long, we probe for one.

@@ -7,10 +7,14 @@ pub(super) mod dedicated;
 pub(super) mod dial;
 mod hosts;
 mod negotiate;
+mod peer;
 pub(super) mod primary;
 pub(super) mod proxy;
 mod pubsub;
 mod pushes;
+mod race;
+#[cfg(all(test, unix))]
+mod test_servers;
 mod transcript;
 
 pub(super) use connect_error::closed_by_server;

@@ -2,6 +2,7 @@
 
 use super::connect_error::ConnectError;
 use super::connector::{Connected, Connector, Greeting, HANDSHAKE_TIMEOUT};
+use super::race::Rank;
 use crate::backend::redis::info::{self, Info, RunId};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
@@ -32,20 +33,21 @@ pub(crate) type Destination = crate::backend::supervisor::address_check::Destina
 impl Connector {
     /// Like [`Connector::connect_shared`], but passes over the addresses of replicas. Connects to a replica if no primary is reachable.
     pub(super) async fn connect_to_primary(&self) -> Result<Connected, BackendError> {
-        let mut replicas = Vec::new();
-        loop {
-            let mut connected = self.connect_shared().await?;
-            let count = self.resolver.address_count();
-            let has_alternative = |peer: &_| count > 1 && replicas.len() < count && !replicas.contains(peer);
-            let Some(peer) = self.resolver.last_good().filter(has_alternative) else { return Ok(connected) };
-            let info = connected.fetch_role().await?;
-            // Any node of a cluster leads to the others.
-            if info.role != "slave" || info.is_cluster {
-                return Ok(connected);
+        let rank = |mut connected: Connected| async move {
+            if self.resolver.address_count() <= 1 {
+                return Ok((connected, Rank::Usable));
             }
-            self.resolver.record_replica(peer);
-            replicas.push(peer);
-        }
+            let info = connected.fetch_role().await?;
+            let rank = match &*info.role {
+                // Any node of a cluster leads to the others.
+                _ if info.is_cluster => Rank::Usable,
+                "master" => Rank::Usable,
+                "slave" => Rank::Replica,
+                _ => Rank::Unproven,
+            };
+            Ok((connected, rank))
+        };
+        self.connect_ranked(rank).await
     }
 
     /// How many addresses the host's name had at the last dial.
@@ -102,14 +104,17 @@ impl Connector {
     /// Opens a connection for a check, with the shortest handshake. It has no effect on where other connections go.
     pub(crate) async fn connect_for_check(&self, peer: Option<SocketAddr>) -> Result<Connected, BackendError> {
         let connect = |login: Login| async move {
-            let mut peer = peer;
-            match self.connect(Greeting::Minimal, &login, &mut peer).await {
-                Err(ConnectError::UnwantedPassword(_)) => {
-                    self.connect(Greeting::Resp2WithoutPassword, &login, &mut peer).await
-                }
-                result => result,
-            }
-            .map_err(ConnectError::into_error)
+            let login = &login;
+            let attempt = |peer| async move {
+                let result = match self.connect(Greeting::Minimal, login, &peer).await {
+                    Err(ConnectError::UnwantedPassword(_)) => {
+                        self.connect(Greeting::Resp2WithoutPassword, login, &peer).await
+                    }
+                    result => result,
+                };
+                Ok((result.map_err(ConnectError::into_error)?, Rank::Usable))
+            };
+            self.race(peer, attempt).await.map(|(connected, _)| connected)
         };
         // A call of the credentials provider may cost money, so it is made only if its last result is rejected.
         let latest = self.credentials.as_ref().and_then(|cache| cache.latest());
@@ -141,82 +146,19 @@ impl Connector {
 #[cfg(all(test, unix))]
 mod tests {
     use super::*;
-    use crate::net::dns::{HostResolver, ResolveFn};
-    use crate::net::{endpoint::Endpoint, url::Address};
+    use crate::backend::redis::connection::test_servers::{Server, connector_for, once_resolved};
     use crate::runtime::sync::Locked;
-    use std::net::{TcpListener, TcpStream};
-    use std::process::{Child, Command, Stdio};
-    use std::sync::{Arc, LazyLock, Mutex};
-    use std::time::{Duration, Instant};
-
-    /// A real server. The integration tests cannot choose what a name resolves to.
-    struct Server(Child, SocketAddr);
-
-    impl Server {
-        fn start(args: &[&str]) -> Server {
-            for _ in 0..10 {
-                let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-                let mut command = Command::new("redis-server");
-                command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()]).args(args);
-                let mut server = Server(command.stdout(Stdio::null()).spawn().unwrap(), address);
-                // It exits if another test has taken the port meanwhile.
-                while server.0.try_wait().unwrap().is_none() {
-                    if TcpStream::connect(address).is_ok() {
-                        return server;
-                    }
-                    std::thread::sleep(Duration::from_millis(5));
-                }
-            }
-            panic!("redis-server does not start with {args:?}");
-        }
-
-        /// Starts a replica of a primary that never answers.
-        fn replica() -> Server {
-            static SILENT: LazyLock<TcpListener> = LazyLock::new(|| TcpListener::bind("127.0.0.1:0").unwrap());
-            Server::start(&["--replicaof", "127.0.0.1", &SILENT.local_addr().unwrap().port().to_string()])
-        }
-    }
-
-    impl Drop for Server {
-        fn drop(&mut self) {
-            let _ = (self.0.kill(), self.0.wait());
-        }
-    }
-
-    fn connector(resolve: ResolveFn) -> Connector {
-        let endpoint = Endpoint {
-            address: Address::parse("redis://server").unwrap(),
-            process: crate::runtime::process().unwrap(),
-            credentials: None,
-            risks: Arc::default(),
-            #[cfg(feature = "_tls")]
-            tls: None,
-        };
-        Connector { resolver: HostResolver::new(resolve), ..Connector::new(endpoint, Arc::new(|_, _| ())) }
-    }
-
-    /// Waits for the result of a DNS lookup, which can outlast one attempt on a slow machine.
-    async fn once_resolved<T>(attempt: impl AsyncFn() -> Result<T, BackendError>) -> T {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            match attempt().await {
-                Ok(result) => return result,
-                Err(error) => {
-                    assert!(error.cause.contains("without an answer") && Instant::now() < deadline, "{error:?}")
-                }
-            }
-        }
-    }
+    use std::sync::Mutex;
 
     #[tokio::test]
     async fn replicas_are_passed_over_unless_there_is_no_primary() {
         static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
-        let (replicas, primary) = ([Server::replica(), Server::replica()], Server::start(&[]));
-        *ADDRESSES.locked() = vec![replicas[0].1, replicas[1].1, primary.1];
-        let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
+        let (replicas, primary) = ([Server::replica(&[]), Server::replica(&[])], Server::start(&[]));
+        *ADDRESSES.locked() = vec![replicas[0].address, replicas[1].address, primary.address];
+        let connector = connector_for("redis://server", |_, _| Ok(ADDRESSES.locked().clone()));
         let role = async || connector.connect_to_primary().await?.fetch_role().await.map(|info| info.role);
         assert_eq!(once_resolved(role).await, "master");
-        assert_eq!(connector.resolver.last_good(), Some(primary.1));
+        assert_eq!(connector.resolver.last_good(), Some(primary.address));
         drop(primary);
         assert_eq!(once_resolved(role).await, "slave");
     }
@@ -224,17 +166,22 @@ mod tests {
     #[tokio::test]
     async fn a_name_has_moved_only_if_none_of_its_addresses_leads_to_the_current_server() {
         static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
-        let (old, new, replica) = (Server::start(&[]), Server::start(&[]), Server::replica());
-        *ADDRESSES.locked() = vec![old.1];
-        let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
+        let (old, new, replica) = (Server::start(&[]), Server::start(&[]), Server::replica(&[]));
+        *ADDRESSES.locked() = vec![old.address];
+        let connector = connector_for("redis://server", |_, _| Ok(ADDRESSES.locked().clone()));
         let current =
             RunId::of(&once_resolved(async || connector.connect_to_primary().await?.fetch_role().await).await);
-        let other = Destination::Other(ServerId::Run(RunId::of(&connector.primary_at(Some(new.1)).await.unwrap())));
+        let other =
+            Destination::Other(ServerId::Run(RunId::of(&connector.primary_at(Some(new.address)).await.unwrap())));
         for (addresses, with_info, without_info) in [
-            (vec![replica.1, old.1], Destination::Current, Destination::Current),
-            (vec![new.1, old.1], Destination::Several, Destination::Current),
-            (vec![new.1], other, Destination::Other(ServerId::Address(new.1))),
-            (vec![replica.1, new.1], other, Destination::Other(ServerId::Address(new.1.min(replica.1)))),
+            (vec![replica.address, old.address], Destination::Current, Destination::Current),
+            (vec![new.address, old.address], Destination::Several, Destination::Current),
+            (vec![new.address], other, Destination::Other(ServerId::Address(new.address))),
+            (
+                vec![replica.address, new.address],
+                other,
+                Destination::Other(ServerId::Address(new.address.min(replica.address))),
+            ),
         ] {
             *ADDRESSES.locked() = addresses;
             let found = once_resolved(async || connector.destination(Some(current), None).await).await;
@@ -242,6 +189,6 @@ mod tests {
             assert!(found == with_info || (with_info, found) == (Destination::Several, Destination::Current));
             assert_eq!(once_resolved(async || connector.destination(None, None).await).await, without_info);
         }
-        assert_eq!(connector.resolver.last_good(), Some(old.1), "dedicated connections stay with the shared one");
+        assert_eq!(connector.resolver.last_good(), Some(old.address), "dedicated connections stay with the shared one");
     }
 }
