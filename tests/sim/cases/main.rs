@@ -10,6 +10,7 @@ mod bursts;
 mod cancellation;
 mod claims;
 mod copies;
+mod cut_off_nodes;
 mod databases;
 mod drain;
 mod drop_ins;

@@ -3,7 +3,7 @@
 use crate::clock::Us;
 use crate::plan::Servers;
 use crate::servers::script_arguments;
-use crate::world::{World, after};
+use crate::world::{World, after, with};
 use quorlock::memory_parts::{Bytes, Reply};
 use quorlock::sim::slot;
 
@@ -13,6 +13,19 @@ pub struct Slots {
     moved: bool,
     pub moving: bool,
     pub epoch: u64,
+    /// The nodes that are cut off from the others, each with its last table and epoch.
+    cut_off: Vec<(usize, Reply, u64)>,
+}
+
+impl Servers {
+    /// Cuts a node of the cluster off from the others, as it is after the node timeout. Clients still reach it.
+    pub fn cut_off(self, node: usize) {
+        assert!(matches!(self, Servers::Cluster));
+        with(|world| {
+            let last_state = (node, world.slot_table(), world.slots.epoch);
+            world.slots.cut_off.push(last_state);
+        });
+    }
 }
 
 fn slot_of(key: &[u8]) -> u16 {
@@ -37,11 +50,21 @@ impl World {
     /// Returns the reply of a cluster node, if it differs from that of a standalone server.
     pub fn cluster_reply(&mut self, id: usize, command: &[Bytes]) -> Option<Reply> {
         let asking = std::mem::replace(&mut self.connections[id].asking, command[0] == b"ASKING");
+        let cut_off = self.slots.cut_off.iter().find(|(node, ..)| *node == self.connections[id].node);
         let keys = match &command[0][..] {
             _ if !self.is_cluster() => return None,
             b"ASKING" => return Some(Reply::ok()),
-            b"CLUSTER" if command[1] == b"SLOTS" => return Some(self.slot_table()),
-            b"CLUSTER" => return Some(Reply::text(format!("cluster_current_epoch:{}\n", self.slots.epoch))),
+            b"CLUSTER" if command[1] == b"SLOTS" => {
+                return Some(cut_off.map_or_else(|| self.slot_table(), |(_, table, _)| table.clone()));
+            }
+            b"CLUSTER" => {
+                return Some(Reply::text(match cut_off {
+                    Some((.., epoch)) => format!(
+                        "cluster_state:fail\ncluster_slots_pfail:8192\ncluster_slots_fail:0\ncluster_current_epoch:{epoch}\n"
+                    ),
+                    None => format!("cluster_current_epoch:{}\n", self.slots.epoch),
+                }));
+            }
             b"EVAL" | b"EVALSHA" => script_arguments(command).0,
             b"GET" | b"SET" | b"DEL" | b"EXPIRE" | b"EXISTS" => &command[1..2],
             _ => return None,
@@ -52,6 +75,8 @@ impl World {
         let importing = moving && node == next && asking;
         Some(Reply::Error(if keys.iter().any(|key| slot_of(key) != of) {
             "CROSSSLOT Keys in request don't hash to the same slot".to_owned()
+        } else if cut_off.is_some() {
+            "CLUSTERDOWN The cluster is down".to_owned()
         } else if node != owner && !importing {
             format!("MOVED {of} n{owner}:6379")
         } else if !moving || missing == 0 || (importing && keys.len() == 1) {
@@ -79,7 +104,8 @@ impl World {
             world.move_keys();
             after(takes / 2, |world| {
                 world.move_keys();
-                world.slots = Slots { moved: !world.slots.moved, moving: false, epoch: world.slots.epoch + 1 };
+                let slots = &mut world.slots;
+                (slots.moved, slots.moving, slots.epoch) = (!slots.moved, false, slots.epoch + 1);
             });
         });
     }

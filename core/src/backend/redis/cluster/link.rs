@@ -24,7 +24,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// A single server or a cluster. It connects on first use, and closes when it is dropped.
 pub(crate) struct Cluster(Arc<Inner>);
@@ -210,6 +210,7 @@ impl Inner {
             self.refresh().await;
             self.request_refresh();
         }
+        let _ = timeout_at(deadline - timeout / 2, self.until_table_confirmed()).await;
         let remaining = deadline.saturating_duration_since(Instant::now());
         let info = Call::command("CLUSTER", &[]).with("INFO");
         let pings = self.nodes().into_iter().map(|node| {

@@ -2,6 +2,8 @@
 //!
 //! No node announces a failover or a moved slot to its clients. The table is read when a call is redirected or a connection fails, and at
 //! intervals. An idle client reads it too: the grace period starts when a failover is noticed, and would otherwise fail its next call.
+//!
+//! A node that is cut off from the others keeps answering with its last table. That is used only if no other node has a better one.
 
 use super::aliases;
 use super::state::Inner;
@@ -11,8 +13,8 @@ use crate::error::backend::BackendError;
 use crate::net::tcp::first_success;
 use crate::runtime::{backoff::Backoff, sync::Locked};
 use redis::Value;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -26,8 +28,17 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between two checks of the nodes' addresses.
 const ALIAS_BACKOFF: Backoff = Backoff::from_millis(200, 30_000);
 
-/// A table, and the cluster's epoch at that time.
-type Snapshot = (Vec<Shard>, Option<u64>);
+/// How long a call waits for the table that replaces a provisional one. It must still report a cluster that is really down in time.
+const PROVISIONAL_WAIT: Duration = Duration::from_millis(500);
+
+/// A table, as one node has reported it.
+struct Snapshot {
+    shards: Vec<Shard>,
+    /// The cluster's epoch at that time.
+    epoch: Option<u64>,
+    /// See [`table::may_be_cut_off`].
+    may_be_stale: bool,
+}
 
 impl Inner {
     /// Schedules a refresh, and starts the refresh task if necessary.
@@ -66,6 +77,11 @@ impl Inner {
             if self.refresh().await {
                 backoff.reset();
             }
+            if self.table().provisional_since.is_some() {
+                self.refresh().await;
+                self.table_mut().provisional_since = None;
+                self.table_changes.send_replace(());
+            }
             let last_read = Instant::now();
             sleep(backoff.next()).await;
             if self.has_down_node() {
@@ -80,6 +96,14 @@ impl Inner {
                 next_check = Instant::now() + INTERVAL_WHILE_HOLDING;
             }
         }
+    }
+
+    /// Waits briefly while the table is provisional.
+    pub(super) async fn until_table_confirmed(&self) {
+        let Some(since) = self.table().provisional_since else { return };
+        let mut changes = self.table_changes.subscribe();
+        let confirmed = async { drop(changes.wait_for(|()| self.table().provisional_since.is_none()).await) };
+        let _ = timeout_at(since + PROVISIONAL_WAIT, confirmed).await;
     }
 
     /// Checks the nodes' addresses after each refresh. It runs concurrently, because an unreachable address must not delay a refresh.
@@ -98,8 +122,9 @@ impl Inner {
         }
     }
 
-    /// Reads the table from the first node that answers. Returns whether anything in it is new.
+    /// Reads the table from the first node that answers and is not cut off. Returns whether anything in it is new.
     pub(super) async fn refresh(&self) -> bool {
+        let is_first = self.table().is_initial();
         let mut nodes = self.nodes();
         nodes.retain(|node| !node.is_down());
         let first = self.refresh_count.fetch_add(1, Ordering::Relaxed) % nodes.len().max(1);
@@ -109,27 +134,44 @@ impl Inner {
             nodes.sort_by_key(|node| !node.server.is_started());
         }
         // If all are gone, the URL's names may lead to others by now.
-        let seed = self.table().seed.clone();
+        let (seed, known) = (self.table().seed.clone(), nodes.len());
         nodes.extend(seed.filter(|seed| !nodes.iter().any(|node| Arc::ptr_eq(node, seed))));
 
-        let refused = &AtomicBool::new(false);
-        let attempts = nodes.into_iter().map(|node| async move {
+        let (refused, fallback) = (&AtomicBool::new(false), &Mutex::new(None));
+        let attempts = nodes.into_iter().enumerate().map(|(index, node)| async move {
+            let cut_off = || BackendError::not_sent("the node may be cut off from the cluster");
+            // The seed would cost a new connection at each refresh, for as long as the cluster is down.
+            if index == known && fallback.locked().is_some() {
+                return Err(cut_off());
+            }
             // The query runs in its own task, which continues if another node answers first. That is how an unresponsive node is detected.
             let (done, snapshot) = oneshot::channel();
             if let Some(this) = self.this.upgrade() {
                 self.url.process.spawn(async move { done.send(this.read_from(&node).await).is_ok() });
             }
             let snapshot = snapshot.await.unwrap_or_else(|_| Err(BackendError::not_sent("the client is closed")));
-            snapshot.inspect_err(|error| _ = refused.fetch_or(error.permanent, Ordering::Relaxed))
+            let snapshot = snapshot.inspect_err(|error| _ = refused.fetch_or(error.permanent, Ordering::Relaxed))?;
+            if snapshot.may_be_stale {
+                let mut fallback = fallback.locked();
+                if fallback.as_ref().is_none_or(|other: &Snapshot| snapshot.epoch > other.epoch) {
+                    *fallback = Some(snapshot);
+                }
+                return Err(cut_off());
+            }
+            Ok(snapshot)
         });
+        let snapshot = first_success(attempts).await.ok().or_else(|| fallback.locked().take());
         // If the URL's hosts have stopped working, the announced addresses in the last table are the only way to the cluster.
-        let snapshot =
-            first_success(attempts).await.ok().or_else(|| Some((self.aliases.table_with_new_proof()?, None)));
+        let snapshot = snapshot.or_else(|| {
+            Some(Snapshot { shards: self.aliases.table_with_new_proof()?, epoch: None, may_be_stale: false })
+        });
         match snapshot {
-            Some((mut shards, epoch)) => {
+            // A concurrent refresh has already read the first table, and may have found a better one.
+            Some(Snapshot { may_be_stale: true, .. }) if is_first && self.table().was_read() => false,
+            Some(Snapshot { mut shards, epoch, may_be_stale }) => {
                 self.aliases.apply(&mut shards);
                 self.refreshed.notify_one();
-                self.install(shards, epoch)
+                self.install(shards, epoch, is_first && may_be_stale)
             }
             None => {
                 if self.aliases.in_use() {
@@ -164,15 +206,17 @@ impl Inner {
             id.into_iter().for_each(|id| self.aliases.set_id(&location, id));
         }
         let info = run("CLUSTER", "INFO").await.ok();
-        Ok((shards, info.and_then(|info| table::field(&info, "cluster_current_epoch")?.parse().ok())))
+        let epoch = info.as_ref().and_then(|info| table::field(info, "cluster_current_epoch")?.parse().ok());
+        Ok(Snapshot { shards, epoch, may_be_stale: info.as_ref().is_some_and(table::may_be_cut_off) })
     }
 
     /// Installs a new table. Returns whether anything in it is new.
-    fn install(&self, shards: Vec<Shard>, epoch: Option<u64>) -> bool {
+    fn install(&self, shards: Vec<Shard>, epoch: Option<u64>, is_provisional: bool) -> bool {
         let mut table = self.table_mut();
         let mut next =
             table.updated(shards, |location, is_successor| self.new_node(location, is_successor), || self.new_seed());
         next.epoch = epoch.max(table.epoch);
+        next.provisional_since = is_provisional.then(Instant::now);
         let (same, epoch_changed) = (next.agrees_with(&table), next.epoch != table.epoch && table.epoch.is_some());
         let before = std::mem::replace(&mut *table, next);
         drop(table);

@@ -6,6 +6,11 @@ use crate::net::url::Location;
 use redis::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// For how long a [provisional](Table::provisional_since) table can be replaced without a grace period.
+const PROVISIONAL_FOR: Duration = Duration::from_secs(1);
 
 /// The link to one cluster node, or to the seed.
 pub(super) struct Node {
@@ -45,12 +50,24 @@ pub(super) struct Table {
     pub epoch: Option<u64>,
     /// The URL has just moved here from another cluster, so every node is a successor.
     replaces_cluster: bool,
+    /// When the table was installed, if it is the client's first and came from a node that [may be cut off](may_be_cut_off). The other
+    /// nodes are being asked. A failover that they report is older than this client, so it starts no grace period.
+    pub provisional_since: Option<Instant>,
 }
 
 /// Returns a field of the reply to CLUSTER INFO.
 pub(super) fn field(reply: &Value, name: &str) -> Option<String> {
     let text = text(reply)?;
     text.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim().to_owned()))
+}
+
+/// Whether the node that sent this reply to CLUSTER INFO may have missed a failover.
+///
+/// A node that is cut off reports that the cluster is down, and can only suspect the others (PFAIL). If all failures are confirmed (FAIL),
+/// the node is with the majority, and no other has a better table.
+pub(super) fn may_be_cut_off(info: &Value) -> bool {
+    let is = |name, value| field(info, name).is_some_and(|it| it == value);
+    is("cluster_state", "fail") && (is("cluster_slots_fail", "0") || !is("cluster_slots_pfail", "0"))
 }
 
 /// One entry of CLUSTER SLOTS: a range of slots and its nodes.
@@ -110,6 +127,16 @@ impl Table {
         !self.ranges.is_empty()
     }
 
+    /// Whether the client has not had any table yet, not even of another cluster.
+    pub(super) fn is_initial(&self) -> bool {
+        self.is_empty() && !self.replaces_cluster
+    }
+
+    /// Whether a node that takes over slots of this table has replaced a primary that the client may have relied on.
+    fn has_successors(&self) -> bool {
+        self.provisional_since.is_none_or(|since| since.elapsed() > PROVISIONAL_FOR)
+    }
+
     /// Whether no slot has a known owner. The server may then not be a cluster at all.
     pub(super) fn is_empty(&self) -> bool {
         self.ranges.is_empty() && self.moved.is_empty()
@@ -152,7 +179,7 @@ impl Table {
             // Nodes do not list every replica.
             was_replica || (owner.location != *location && owner.is_down())
         };
-        if self.replaces_cluster || self.owner(slot).is_some_and(is_successor) {
+        if self.replaces_cluster || (self.has_successors() && self.owner(slot).is_some_and(is_successor)) {
             return Err(true);
         }
         self.seed.iter().find(is_match).cloned().ok_or(false)
@@ -170,7 +197,8 @@ impl Table {
         // A replica is not always listed. If a slot's previous owner is no longer a primary, its new owner is a successor.
         let is_deposed = |owner: &Arc<Node>| {
             let previous = self.primaries.iter().find(|primary| primary.location == owner.location);
-            previous.is_some_and(|previous| next.primaries.iter().all(|primary| primary.id != previous.id))
+            self.has_successors()
+                && previous.is_some_and(|previous| next.primaries.iter().all(|primary| primary.id != previous.id))
         };
         for Shard { slots: (first, last), primary: Announced { location: primary, .. }, replicas } in shards {
             let known = next.ranges.values().map(|(_, node)| node).find(|node| node.location == primary).cloned();
@@ -208,6 +236,19 @@ mod tests {
 
     fn at(host: &str, port: u16) -> Location {
         Location::Tcp { host: host.to_owned(), port, tls: true }
+    }
+
+    #[test]
+    fn a_node_that_is_down_may_be_cut_off_unless_the_majority_has_confirmed_all_failures() {
+        let check = |state: &str, suspected: u16, confirmed: u16| {
+            let info = format!(
+                "cluster_state:{state}\r\ncluster_slots_pfail:{suspected}\r\ncluster_slots_fail:{confirmed}\r\n"
+            );
+            may_be_cut_off(&Value::BulkString(info.into()))
+        };
+        assert!(check("fail", 10923, 0) && check("fail", 5461, 5462));
+        assert!(check("fail", 0, 0), "a primary that has just restarted or rejoined");
+        assert!(!check("fail", 0, 5461) && !check("ok", 5461, 0) && !may_be_cut_off(&Value::Nil));
     }
 
     #[test]
