@@ -147,8 +147,10 @@ class RedisCluster(Redis):
 
     def __init__(self, machines, **options):
         super().__init__(machines, **options)
+        # Otherwise one of the two replicas may move to a primary that has none.
+        settings = ["--cluster-migration-barrier", 2, "--cluster-node-timeout", FAILURE_TIMEOUT_MS]
         for member in self.MEMBERS:
-            self.start(member, "--cluster-enabled", "yes", "--cluster-config-file", f"{member}.conf", "--cluster-node-timeout", FAILURE_TIMEOUT_MS)
+            self.start(member, "--cluster-enabled", "yes", "--cluster-config-file", f"{member}.conf", *settings)
             self.command(member, "CLUSTER", "SET-CONFIG-EPOCH", member)
         slot = self.command(1, "CLUSTER", "KEYSLOT", Cluster.TAG)
         for member, slots in {1: [slot], 2: range(slot), 3: range(slot + 1, 16384)}.items():

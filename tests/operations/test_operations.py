@@ -70,7 +70,8 @@ def test_partition(event, backend, tmp_path, record_property):
     RECORDS.mkdir(exist_ok=True)
     file, expected = RECORDS / f"{slug(event, backend)}.json", read_table()[event, backend]
     command = [*ISOLATED, sys.executable, "-B", Path(__file__).with_name("partition_run.py"), event, backend, tmp_path, file]
-    subprocess.run(command, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, check=True)
+    # Linux divides the processor among sessions, so another test's burst of work does not delay a single attempt.
+    subprocess.run(command, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, start_new_session=True, check=True)
     history = History(**json.loads(file.read_text()))
     verdict = judge_partition(history, expected.delay)
     check_verdict(event, backend, verdict, expected, history.cut, history.outage_ended - history.cut, record_property)
