@@ -43,7 +43,7 @@ fn an_idle_client_leaves_a_node_that_is_cut_off_before_its_next_call() {
 
 #[test]
 fn the_first_call_of_a_new_client_works_without_a_grace_period() {
-    for (one_way, bounds) in [(1, 0..=50), (20, 0..=900)] {
+    for (one_way, bounds) in [(1, 45..=60), (20, 650..=720), (50, 1_400..=1_600)] {
         case(Cluster, async || {
             Cluster.cut_off(0);
             server(0).fail_over();
@@ -51,7 +51,7 @@ fn the_first_call_of_a_new_client_works_without_a_grace_period() {
             let client = unconnected_client(|options| options);
             let _lease = takes(bounds.clone(), client.lock("b").try_acquire()).await.unwrap().unwrap();
             assert!(server(1).has("lock:{b}"));
-            let pings = unconnected_client(|options| options).ping(secs(2)).await.unwrap();
+            let pings = unconnected_client(|options| options).ping(secs(5)).await.unwrap();
             assert!(pings[0].answer.is_ok(), "{pings:?}");
         });
     }
@@ -70,7 +70,7 @@ fn a_failover_after_the_start_of_a_client_still_has_its_grace_period() {
 
 #[test]
 fn without_a_better_node_calls_report_that_the_cluster_is_down() {
-    for (is_other_frozen, bounds) in [(false, 310..=350), (true, 310..=850)] {
+    for is_other_frozen in [false, true] {
         case(Cluster, async || {
             (0..4).for_each(|node| Cluster.cut_off(node));
             if is_other_frozen {
@@ -78,7 +78,7 @@ fn without_a_better_node_calls_report_that_the_cluster_is_down() {
             }
             let client = unconnected_client(|options| options);
             for _ in 0..100 {
-                let result = takes(bounds.clone(), client.lock("b").try_acquire()).await;
+                let result = takes(310..=350, client.lock("b").try_acquire()).await;
                 let error = assert_fails(ErrorKind::Unavailable, result);
                 assert!(error.to_string().contains("CLUSTERDOWN"), "{error}");
             }

@@ -210,6 +210,7 @@ impl Inner {
             self.refresh().await;
             self.request_refresh();
         }
+        // A better table may be on its way. The nodes get at least half of the time, or a healthy one could take the blame.
         let _ = timeout_at(deadline - timeout / 2, self.until_table_confirmed()).await;
         let remaining = deadline.saturating_duration_since(Instant::now());
         let info = Call::command("CLUSTER", &[]).with("INFO");

@@ -7,10 +7,11 @@
 
 use super::aliases;
 use super::state::Inner;
-use super::table::{self, Node, Shard};
+use super::table::{self, Node, Provisional, Shard};
 use crate::backend::redis::{reply::text, script::Call};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_success;
+use crate::net::url::Location;
 use crate::runtime::{backoff::Backoff, sync::Locked};
 use redis::Value;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,16 +29,13 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between two checks of the nodes' addresses.
 const ALIAS_BACKOFF: Backoff = Backoff::from_millis(200, 30_000);
 
-/// How long a call waits for the table that replaces a provisional one. It must still report a cluster that is really down in time.
-const PROVISIONAL_WAIT: Duration = Duration::from_millis(500);
-
 /// A table, as one node has reported it.
 struct Snapshot {
     shards: Vec<Shard>,
     /// The cluster's epoch at that time.
     epoch: Option<u64>,
-    /// See [`table::may_be_cut_off`].
-    may_be_stale: bool,
+    /// The node, if it [may be cut off](table::may_be_cut_off).
+    stale_source: Option<Location>,
 }
 
 impl Inner {
@@ -77,9 +75,9 @@ impl Inner {
             if self.refresh().await {
                 backoff.reset();
             }
-            if self.table().provisional_since.is_some() {
+            if self.table().provisional.is_some() {
                 self.refresh().await;
-                self.table_mut().provisional_since = None;
+                self.table_mut().provisional = None;
                 self.table_changes.send_replace(());
             }
             let last_read = Instant::now();
@@ -98,12 +96,9 @@ impl Inner {
         }
     }
 
-    /// Waits briefly while the table is provisional.
+    /// Waits while the table is provisional.
     pub(super) async fn until_table_confirmed(&self) {
-        let Some(since) = self.table().provisional_since else { return };
-        let mut changes = self.table_changes.subscribe();
-        let confirmed = async { drop(changes.wait_for(|()| self.table().provisional_since.is_none()).await) };
-        let _ = timeout_at(since + PROVISIONAL_WAIT, confirmed).await;
+        let _ = self.table_changes.subscribe().wait_for(|()| self.table().provisional.is_none()).await;
     }
 
     /// Checks the nodes' addresses after each refresh. It runs concurrently, because an unreachable address must not delay a refresh.
@@ -133,6 +128,10 @@ impl Inner {
             // An idle client must not end up with a connection to every node.
             nodes.sort_by_key(|node| !node.server.is_started());
         }
+        if let Some(Provisional { source, .. }) = &self.table().provisional {
+            // The client's first call is being retried, and has no time for the same answer again.
+            nodes.sort_by_key(|node| node.location == *source);
+        }
         // If all are gone, the URL's names may lead to others by now.
         let (seed, known) = (self.table().seed.clone(), nodes.len());
         nodes.extend(seed.filter(|seed| !nodes.iter().any(|node| Arc::ptr_eq(node, seed))));
@@ -151,7 +150,7 @@ impl Inner {
             }
             let snapshot = snapshot.await.unwrap_or_else(|_| Err(BackendError::not_sent("the client is closed")));
             let snapshot = snapshot.inspect_err(|error| _ = refused.fetch_or(error.permanent, Ordering::Relaxed))?;
-            if snapshot.may_be_stale {
+            if snapshot.stale_source.is_some() {
                 let mut fallback = fallback.locked();
                 if fallback.as_ref().is_none_or(|other: &Snapshot| snapshot.epoch > other.epoch) {
                     *fallback = Some(snapshot);
@@ -163,15 +162,17 @@ impl Inner {
         let snapshot = first_success(attempts).await.ok().or_else(|| fallback.locked().take());
         // If the URL's hosts have stopped working, the announced addresses in the last table are the only way to the cluster.
         let snapshot = snapshot.or_else(|| {
-            Some(Snapshot { shards: self.aliases.table_with_new_proof()?, epoch: None, may_be_stale: false })
+            Some(Snapshot { shards: self.aliases.table_with_new_proof()?, epoch: None, stale_source: None })
         });
         match snapshot {
             // A concurrent refresh has already read the first table, and may have found a better one.
-            Some(Snapshot { may_be_stale: true, .. }) if is_first && self.table().was_read() => false,
-            Some(Snapshot { mut shards, epoch, may_be_stale }) => {
+            Some(Snapshot { stale_source: Some(_), .. }) if is_first && self.table().was_read() => false,
+            Some(Snapshot { mut shards, epoch, stale_source }) => {
                 self.aliases.apply(&mut shards);
                 self.refreshed.notify_one();
-                self.install(shards, epoch, is_first && may_be_stale)
+                let provisional =
+                    stale_source.filter(|_| is_first).map(|source| Provisional { since: Instant::now(), source });
+                self.install(shards, epoch, provisional)
             }
             None => {
                 if self.aliases.in_use() {
@@ -207,16 +208,16 @@ impl Inner {
         }
         let info = run("CLUSTER", "INFO").await.ok();
         let epoch = info.as_ref().and_then(|info| table::field(info, "cluster_current_epoch")?.parse().ok());
-        Ok(Snapshot { shards, epoch, may_be_stale: info.as_ref().is_some_and(table::may_be_cut_off) })
+        Ok(Snapshot { shards, epoch, stale_source: info.filter(table::may_be_cut_off).map(|_| location) })
     }
 
     /// Installs a new table. Returns whether anything in it is new.
-    fn install(&self, shards: Vec<Shard>, epoch: Option<u64>, is_provisional: bool) -> bool {
+    fn install(&self, shards: Vec<Shard>, epoch: Option<u64>, provisional: Option<Provisional>) -> bool {
         let mut table = self.table_mut();
         let mut next =
             table.updated(shards, |location, is_successor| self.new_node(location, is_successor), || self.new_seed());
         next.epoch = epoch.max(table.epoch);
-        next.provisional_since = is_provisional.then(Instant::now);
+        next.provisional = provisional;
         let (same, epoch_changed) = (next.agrees_with(&table), next.epoch != table.epoch && table.epoch.is_some());
         let before = std::mem::replace(&mut *table, next);
         drop(table);

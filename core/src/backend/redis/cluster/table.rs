@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// For how long a [provisional](Table::provisional_since) table can be replaced without a grace period.
+/// For how long a [`Provisional`] table can be replaced without a grace period.
 const PROVISIONAL_FOR: Duration = Duration::from_secs(1);
 
 /// The link to one cluster node, or to the seed.
@@ -50,9 +50,14 @@ pub(super) struct Table {
     pub epoch: Option<u64>,
     /// The URL has just moved here from another cluster, so every node is a successor.
     replaces_cluster: bool,
-    /// When the table was installed, if it is the client's first and came from a node that [may be cut off](may_be_cut_off). The other
-    /// nodes are being asked. A failover that they report is older than this client, so it starts no grace period.
-    pub provisional_since: Option<Instant>,
+    pub provisional: Option<Provisional>,
+}
+
+/// Marks a client's first table if that came from a node that [may be cut off](may_be_cut_off), until the other nodes have been asked.
+/// A failover that they report is older than this client, so it starts no grace period.
+pub(super) struct Provisional {
+    pub since: Instant,
+    pub source: Location,
 }
 
 /// Returns a field of the reply to CLUSTER INFO.
@@ -134,7 +139,7 @@ impl Table {
 
     /// Whether a node that takes over slots of this table has replaced a primary that the client may have relied on.
     fn has_successors(&self) -> bool {
-        self.provisional_since.is_none_or(|since| since.elapsed() > PROVISIONAL_FOR)
+        self.provisional.as_ref().is_none_or(|it| it.since.elapsed() > PROVISIONAL_FOR)
     }
 
     /// Whether no slot has a known owner. The server may then not be a cluster at all.
