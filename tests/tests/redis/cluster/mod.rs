@@ -2,6 +2,7 @@
 
 mod addresses;
 mod failover;
+mod outages;
 mod resharding;
 mod routing;
 mod support;
