@@ -55,6 +55,73 @@ def test_an_idle_client_reconnects_only_when_it_is_called(server, connect, count
     assert client.try_acquire("job").release()
 
 
+@on_backends("redis", "postgresql", "etcd", "mysql", "zookeeper", slow=["mysql", "zookeeper"])
+def test_close_ends_the_connections_while_a_forked_child_lives(start, client):
+    """The child looks at its copies of the parent's sockets. Then it does what a daemon does, and works on after its parent's exit."""
+    code = """import contextlib, os, select, socket, threading, time, quorlock
+client = quorlock.Client(os.environ["QUORLOCK_URL"], server_timeout=5, wait=30)
+other = quorlock.Client(os.environ["QUORLOCK_URL"], server_timeout=5, wait=30)
+lease = client.acquire("job")
+waiter = threading.Thread(target=lambda: client.acquire("job").release())
+waiter.start()
+while not client.inspect("job").waiters:
+    time.sleep(0.01)
+if os.fork():
+    lease.release()
+    waiter.join()
+    lease = client.acquire("job")
+    client.close()
+    print("closed")
+    input()
+    lease = other.acquire("job")
+else:
+    parent, sockets = os.getppid(), []
+    for descriptor in range(3, 200):
+        with contextlib.suppress(OSError):
+            if (each := socket.socket(fileno=descriptor)).family == socket.AF_INET:
+                sockets.append(each)
+            else:
+                each.detach()
+    for each in sockets:
+        poll = select.poll()
+        poll.register(each, select.POLLRDHUP)
+        poll.poll()
+    print("the server has ended", len(sockets))
+    with other.lock("daemon") as lease:
+        print("holding")
+        while os.getppid() == parent:
+            time.sleep(0.01)
+        lease.confirm()
+    print("done")"""
+    program = start("python", "-c", code)
+    for pattern in "closed", "the server has ended [1-9]", "holding":
+        program.expect(pattern)
+    assert client.acquire("job", wait=5).release()
+    program.type("\n")
+    assert "done" in program.exits().out
+    assert client.acquire("job", wait=5).release()
+
+
+@on_backends("redis", "postgresql", "etcd", "mysql", "zookeeper", slow=["postgresql", "etcd", "mysql", "zookeeper"])
+def test_a_child_that_closes_or_exits_leaves_its_parents_connections_open(start):
+    code = """import os, sys, quorlock
+def connections():
+    with open("/proc/self/net/tcp") as table:
+        established = {f"socket:[{words[9]}]" for words in map(str.split, table) if words[3] == "01"}
+    return established & {os.path.realpath(f"/proc/self/fd/{each}").rpartition("/")[2] for each in os.listdir("/proc/self/fd")}
+client = quorlock.Client(os.environ["QUORLOCK_URL"], server_timeout=5, wait=30)
+lease = client.acquire("job")
+before = connections()
+for ending in "client.close()", "client.acquire('own'); client.close()", "del client, lease", "pass":
+    if os.fork() == 0:
+        exec(ending)
+        sys.exit()
+    assert os.wait()[1] == 0
+lease.confirm()
+assert before and before <= connections()"""
+    start("python", "-c", code).exits()
+
+
 @on_backends("postgresql", "mysql")
 def test_a_locked_table_does_not_multiply_connections(connect, count_sessions, open_session, pool, backend):
     client, run = connect(server_timeout=0.2), open_session()

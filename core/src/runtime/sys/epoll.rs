@@ -4,6 +4,7 @@
 //! reactor has a [`Poller`]: another epoll set that contains the first, and enables or disables it with one system call.
 #![allow(unsafe_code)]
 
+use super::linux::process_identity;
 use crate::runtime::sync::Locked;
 use futures_util::task::AtomicWaker;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -56,7 +57,7 @@ impl Sockets {
     }
 
     fn add(&'static self, fd: OwnedFd) -> io::Result<Socket> {
-        let socket = Socket { fd, readiness: Arc::default(), sockets: self };
+        let socket = Socket { fd, readiness: Arc::default(), sockets: self, opened_by: process_identity() };
         self.readiness.locked().insert(socket.key(), socket.readiness.clone());
         let events = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
         epoll::add(&self.set, &socket.fd, EventData::new_u64(socket.key()), events)?;
@@ -115,6 +116,8 @@ pub(crate) struct Socket {
     fd: OwnedFd,
     readiness: Arc<Readiness>,
     sockets: &'static Sockets,
+    /// The identity of the process that opened the connection.
+    opened_by: u64,
 }
 
 impl Socket {
@@ -171,8 +174,14 @@ impl AsyncWrite for Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // Closing the descriptor would not remove it from the set while a forked child has a copy.
+        // A forked child shares the connection and the set with its parent, which still uses both.
+        if self.opened_by != process_identity() {
+            return;
+        }
+        // While a child has a copy, closing the descriptor would neither remove it from the set nor end the connection.
         let _ = epoll::delete(&self.sockets.set, &self.fd);
+        // With `Shutdown::Both`, a late reply would reset the connection, and discard the releases that the kernel has yet to send.
+        let _ = rustix::net::shutdown(&self.fd, Shutdown::Write);
         self.sockets.readiness.locked().remove(&self.key());
     }
 }
@@ -233,5 +242,45 @@ impl Drop for Poller {
     fn drop(&mut self) {
         // As for a socket, a forked child may have a copy.
         let _ = epoll::delete(&self.fd, &self.sockets);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+
+    /// Returns a socket, a copy of its descriptor such as a forked child has, and the server's end.
+    fn connect() -> (Socket, OwnedFd, std::net::TcpStream) {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        let socket = Box::leak(Box::new(Sockets::new().unwrap())).add(stream.into()).unwrap();
+        let (copy, server) = (socket.fd.try_clone().unwrap(), listener.accept().unwrap().0);
+        server.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        (socket, copy, server)
+    }
+
+    #[test]
+    fn a_drop_ends_the_connection_after_its_unsent_requests_although_a_copy_is_open() {
+        let (socket, _copy, mut server) = connect();
+        let sent: usize =
+            std::iter::from_fn(|| rustix::net::send(&socket.fd, &[1; 4096], SendFlags::empty()).ok()).sum();
+        drop(socket);
+        server.write_all(b"a late reply").unwrap();
+        assert_eq!(server.read_to_end(&mut Vec::new()).unwrap(), sent);
+    }
+
+    #[test]
+    fn a_drop_in_another_process_leaves_the_connection_open_and_in_the_set() {
+        let (mut socket, copy, mut server) = connect();
+        let sockets = socket.sockets;
+        assert!(sockets.dispatch_events(), "a new socket is writable");
+        socket.opened_by += 1;
+        drop(socket);
+        assert_eq!(rustix::net::send(&copy, b"x", SendFlags::NOSIGNAL), Ok(1));
+        server.write_all(b"reply").unwrap();
+        let timeout = Timespec { tv_sec: 60, tv_nsec: 0 };
+        assert_eq!(epoll::wait(&sockets.set, &mut [MaybeUninit::uninit()], Some(&timeout)).unwrap().0.len(), 1);
     }
 }

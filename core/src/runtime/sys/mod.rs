@@ -7,7 +7,7 @@
 //! | a lease that expires during a suspend is lost on resume | yes, reported within a second | the same |
 //! | a normal exit releases | yes, but before globals older than the first client are destroyed | not on Rust's `process::exit`, nor with the DLL and a static C runtime |
 //! | `release_on_signal` | yes, with SIGALRM as the kill timer | no effect: the program's own handlers cannot be detected |
-//! | a forked child, and a program that closes all descriptors | as on Linux | not applicable |
+//! | a forked child, and a program that closes all descriptors | as on Linux, but a child keeps its parent's closed connections open | not applicable |
 //! | the caller's thread does its own I/O | no: the runtime thread does it and wakes the caller | the same |
 //! | unix sockets | yes | no |
 //!
