@@ -2,7 +2,9 @@
 
 import asyncio
 import inspect
+import multiprocessing
 import pickle
+import threading
 import time
 
 import pytest
@@ -32,6 +34,28 @@ def test_a_custom_token_is_released_after_an_outage(r, url, bed, pool):
     time.sleep(1.5)
     bed.ask("proxy-set", 0, "accept")
     assert released.result() is None and not r.exists("job")
+
+
+@pytest.mark.parametrize("kind", [redis.ConnectionPool, redis.BlockingConnectionPool])
+def test_a_forked_child_does_not_wait_for_the_mutex_of_its_parents_pool(url, pool, kind):
+    r = redis.Redis(connection_pool=kind.from_url(url))
+    r.ping()
+    lock = Lock(r, "job", timeout=60)
+    child = multiprocessing.get_context("fork").Process(target=lambda: lock.acquire() and lock.release())
+    is_held, has_forked = threading.Event(), threading.Event()
+
+    def hold_mutex():
+        with r.connection_pool._lock:
+            is_held.set()
+            has_forked.wait(60)
+
+    pool.submit(hold_mutex)
+    assert is_held.wait(60)
+    child.start()
+    has_forked.set()
+    child.join(30)
+    child.kill()
+    assert child.exitcode == 0 and r.exists("job") == 0 and lock.acquire(blocking=False)
 
 
 def test_a_custom_token_is_released_at_maxmemory(r):

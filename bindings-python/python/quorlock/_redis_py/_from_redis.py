@@ -4,6 +4,7 @@ redis-py does not record a `SELECT`, so only the server can report it.
 """
 
 import contextlib
+import os
 import weakref
 from collections.abc import Mapping
 from typing import Any
@@ -75,6 +76,9 @@ def connections_of(client: Any) -> list[Any]:
     if _single_connection(client):
         return [client.connection]
     pool = getattr(client, "connection_pool", None)
+    # A forked child's first command discards the parent's connections. Until then, the pool's lock may be held by a thread of the parent.
+    if getattr(pool, "pid", None) not in (None, os.getpid()):
+        return []
     # Under the lock of a blocking pool, no connection is on its way from one list to the other.
     lock: Any = getattr(pool, "_lock", None)
     with lock if hasattr(lock, "__enter__") else contextlib.nullcontext():
