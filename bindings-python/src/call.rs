@@ -5,7 +5,7 @@
 //! after its caller has left is always released.
 
 use crate::queue::{Completion, Queue, Ticket};
-use crate::{credentials, errors, shutdown};
+use crate::{credentials, errors, mailbox, shutdown};
 use pyo3::prelude::*;
 use quorlock::bridge;
 use quorlock::{Error, ErrorKind, Result};
@@ -53,6 +53,7 @@ impl Call {
     }
 
     fn take_work(&self, py: Python<'_>) -> PyResult<Work> {
+        mailbox::listen_after_fork(py)?;
         credentials::ensure_thread(py)?;
         match self.replace(State::Finished) {
             State::New(work) => Ok(work),

@@ -1,12 +1,34 @@
-//! Fills PyO3's lazy cells while the module is imported.
-//!
-//! PyO3 releases the GIL while such a cell is marked as running, so another thread is likely to fork just then. The child would wait for
-//! that cell forever. For the same reason, this crate uses neither `intern!` nor `PyOnceLock`.
+//! What a forked child needs: a way to notice the fork, and no lazy cell that it could wait for.
 
 use pyo3::panic::PanicException;
 use pyo3::prelude::*;
 use pyo3::types::{IntoPyDict, PyDelta, PyList, PySequence, PyType};
+use quorlock::bridge::{PerProcess, ProcessLocal};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+struct Generation(usize);
+
+impl ProcessLocal for Generation {}
+
+impl Default for Generation {
+    fn default() -> Generation {
+        static NEXT: AtomicUsize = AtomicUsize::new(0);
+        Generation(NEXT.fetch_add(1, Ordering::SeqCst))
+    }
+}
+
+/// Returns a number that differs from that of each ancestor, also if the process has the ID of one.
+#[pyfunction]
+pub fn generation() -> usize {
+    static GENERATION: PerProcess<Generation> = PerProcess::new();
+    GENERATION.get_or_default().0
+}
+
+/// Fills PyO3's lazy cells while the module is imported.
+///
+/// PyO3 releases the GIL while such a cell is marked as running, so another thread is likely to fork just then. The child would wait for
+/// that cell forever. For the same reason, this crate uses neither `intern!` nor `PyOnceLock`.
+///
 /// The only cells left are those that format a traceback, for the message of a panic.
 pub fn fill_cells(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();

@@ -44,6 +44,7 @@ def _forked() -> None:
     _at_fork[:] = [(_of_function.get(), block_leases.get())]
 
 
+# This needs the context of the thread that has forked, so `_forks.check` could be too late.
 if sys.platform != "win32":
     os.register_at_fork(after_in_child=_forked)
 

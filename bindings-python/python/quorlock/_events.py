@@ -18,9 +18,10 @@ from collections.abc import Callable
 from typing import Protocol
 
 from . import _greenlets, _observer
-from ._hosts import _relay
+from ._hosts import _forks, _relay
 from ._hosts._lazy_asyncio import asyncio
 from ._quorlock import Client, Mailbox, Queue, begin_ending, in_main_interpreter, release_after_finalization
+from ._quorlock import begin_fork, begin_handler, end_fork, end_handler
 
 
 class HasNative(Protocol):
@@ -43,6 +44,7 @@ woken: "dict[int, tuple[asyncio.AbstractEventLoop, Queue]]" = {}
 
 def listen(client: HasNative | None = None) -> None:
     """Makes events arrive, from the logger's level on; of a new client, until it is closed."""
+    _forks.check()
     if client is not None:
         with _changing:
             _clients.add(client)
@@ -53,12 +55,14 @@ def listen(client: HasNative | None = None) -> None:
 
 def clients() -> list[Client]:
     """All that the program has."""
+    _forks.check()
     with _changing:
         return [client._native for client in _clients]
 
 
 def _retire(client: Client) -> None:
     """Keeps the counters of a client that is garbage-collected, so that the totals do not fall."""
+    _forks.check()
     with _retiring:
         for address, calls, failures in client.stats()[-1]:
             if calls:
@@ -77,8 +81,10 @@ def ensure_listening() -> None:
 def start() -> Mailbox:
     """The mailbox of this process, with a thread that empties it."""
     global mailbox, _join
+    _forks.check()
     with _changing:
-        if (current := mailbox) is not None:
+        # A signal handler may have forked in the middle of this function, whose rest has then stored the parent's mailbox.
+        if (current := mailbox) is not None and not current.inherited:
             return current
         new = Mailbox()
         try:
@@ -93,6 +99,7 @@ def start() -> Mailbox:
 def rest(limit: float = 0) -> None:
     """Ends the thread, unless a client is open or still closing, and waits for that as long as `limit`."""
     global mailbox
+    _forks.check()
     with _changing:
         if (current := mailbox) is None or woken or not all(client._native.disconnected for client in _clients):
             return
@@ -111,7 +118,13 @@ def _run(mailbox: Mailbox) -> None:
                 with contextlib.suppress(RuntimeError):  # the loop is closed
                     loop.call_soon_threadsafe(queue.drain)
         for event in events:
-            _relay.do(functools.partial(_tell, *event))
+            if mailbox.inherited:  # a handler has forked, and the remaining events are the parent's
+                return
+            begin_handler()
+            try:
+                _relay.do(functools.partial(_tell, *event))
+            finally:
+                end_handler()
 
 
 def _tell(level: int, message: str, fields: list[tuple[str, str]]) -> None:
@@ -155,7 +168,8 @@ def _finish_drains() -> None:
             client.wait_for_other_holders().wait()
 
 
+_forks.register(_forked)
 if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_forked)
+    os.register_at_fork(before=begin_fork, after_in_parent=end_fork)
 atexit.register(_exit)
 atexit.register(_finish_drains)

@@ -9,7 +9,6 @@ in `sys.modules` may still lack its attributes.
 import contextvars
 import importlib
 import importlib.util
-import os
 import signal
 import sys
 import threading
@@ -18,7 +17,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from ._hosts import _relay
+from ._hosts import _forks, _relay
 from ._interpreter import PatchSafeThread
 from ._quorlock import Call, Queue
 
@@ -136,6 +135,7 @@ def breathe() -> None:
 
 
 def _known(hub: Any, kind: Callable[[Any], Hub]) -> Hub:
+    _forks.check()
     known = _hubs.get(hub)
     if known is None:
         known = _hubs[hub] = kind(hub)
@@ -143,8 +143,7 @@ def _known(hub: Any, kind: Callable[[Any], Hub]) -> Hub:
 
 
 # A hub that a forked child inherits gets a queue of its own there.
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_hubs.clear)
+_forks.register(_hubs.clear)
 
 
 def current() -> int:

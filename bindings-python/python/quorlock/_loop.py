@@ -1,12 +1,11 @@
 """Awaiting the core's calls: the Python half of the completion queue, one for each event loop."""
 
 import itertools
-import os
-import sys
 import weakref
 from typing import TypeVar
 
 from . import _events
+from ._hosts import _forks
 from ._hosts._lazy_asyncio import asyncio
 from ._quorlock import Call, Queue
 
@@ -38,6 +37,7 @@ async def run(call: Call[T]) -> T:
 
 def queue_of(loop: "asyncio.AbstractEventLoop") -> Queue:
     """The queue of the loop on which the caller runs."""
+    _forks.check()
     found = _queues.get(loop)
     queue = found() if found is not None else None
     if queue is None:
@@ -75,5 +75,4 @@ def _new_woken_queue(loop: "asyncio.AbstractEventLoop") -> Queue:
 
 
 # A loop that a forked child inherits gets a queue of its own there.
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_queues.clear)
+_forks.register(_queues.clear)

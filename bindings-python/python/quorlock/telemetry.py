@@ -4,8 +4,6 @@ import contextlib
 import dataclasses
 import functools
 import logging
-import os
-import sys
 import threading
 import time
 import weakref
@@ -16,6 +14,7 @@ from opentelemetry import metrics, trace
 
 from . import _events, _observer, _quorlock
 from ._errors import InvalidArgumentError, QuorlockError, excerpt
+from ._hosts import _forks
 from ._info import RateLimitStats
 
 __all__ = ["instrument", "uninstrument"]
@@ -85,8 +84,7 @@ class _Telemetry:
         meter.create_observable_up_down_counter("quorlock.rate_limit.waiting", [_rate_limit_waiting])
         meter.create_observable_counter("quorlock.rate_limit.waited", [_rate_limit_waited], "s")
         self.forget_spans()
-        if sys.platform != "win32":
-            os.register_at_fork(after_in_child=self.forget_spans)
+        _forks.register(self.forget_spans)
 
     def forget_spans(self) -> None:
         # By the core's lease ID. An entry stays until the core's event for it has arrived.
@@ -143,13 +141,14 @@ class _Telemetry:
                 del self.open[next(iter(self.open))]
 
     def hold_of(self, lease: _quorlock.Lease) -> _Hold | None:
+        _forks.check()
         with self.changing:
             holds = [self.open.get(lease.id), self.inner.get((id(lease), lease.fence))]
             return next((each for each in reversed(holds) if each is not None and id(lease) in each.lease_ids), None)
 
     def reentered(self, outer: _quorlock.Lease, inner: _quorlock.Lease) -> None:
-        with self.changing:
-            if (hold := self.hold_of(outer)) is not None:
+        if (hold := self.hold_of(outer)) is not None:
+            with self.changing:
                 hold.lease_ids.add(id(inner))
                 self.inner[id(inner), inner.fence] = hold
 
@@ -266,5 +265,4 @@ def _forked() -> None:
     _events.retired_rate_limits.update(_reported_rate_limits)
 
 
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_forked)
+_forks.register(_forked)

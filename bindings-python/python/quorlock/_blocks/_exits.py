@@ -6,8 +6,6 @@ released once the count proves that its block is over.
 """
 
 import logging
-import os
-import sys
 import threading
 import weakref
 from dataclasses import dataclass
@@ -15,6 +13,7 @@ from types import CodeType, FrameType
 from typing import Generic, TypeVar
 
 from .._errors import QuorlockError, attach
+from .._hosts import _forks
 from .._interpreter import Origin, is_managed_entry, origin, recognizes_with_statements, source_range
 from . import BlockLease, around
 
@@ -25,8 +24,7 @@ _logger = logging.getLogger("quorlock")
 _mutex = threading.RLock()
 """Protects the unidentified exits of all locks. A forked child gets a new one."""
 
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=lambda: globals().update(_mutex=threading.RLock()))
+_forks.register(lambda: globals().update(_mutex=threading.RLock()))
 
 
 def _with_statements(entries: dict[int, int], code: CodeType, position: int) -> list[int]:
@@ -127,6 +125,7 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
     def _end_unidentified(self, owner: object) -> Exit[L]:
         is_first = self._unidentified is None
         exits = vars(self).setdefault("_unidentified", [])
+        _forks.check()
         with _mutex:
             if not (blocks := self.copy()):
                 return Exit(None, [])
@@ -146,6 +145,7 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
         """Remove and return N leases if N exits can have ended only their blocks."""
         if (exits := self._unidentified) is None:
             return []
+        _forks.check()
         with _mutex:
             still_open = self.copy().keys()
             # An exit's candidates include those of all earlier exits that are still open.

@@ -9,6 +9,8 @@ import sys
 import threading
 from collections.abc import Callable
 
+from . import _forks
+
 # The greenlet's polling interval. Waking it would need a descriptor, which a forked child's hub would watch too.
 _EVERY = 0.05
 
@@ -71,5 +73,4 @@ def _forked() -> None:
     _work.clear()
 
 
-if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_forked)
+_forks.register(_forked)
