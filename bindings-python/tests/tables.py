@@ -9,6 +9,7 @@ import dataclasses
 import importlib
 import inspect
 import itertools
+import os
 import pkgutil
 import sys
 import time
@@ -68,7 +69,7 @@ class Case:
 
     def __init__(self, bench):
         self.url, self.db, self.rival, self.redis_py, self._pool = bench.url, bench.db, bench.rival, bench.redis_py, bench.pool
-        self.key, self.now = f"case{next(_numbers)}/", time.time()
+        self.key, self.now = f"case{os.getpid()}-{next(_numbers)}/", time.time()
         self.kept, self.finished_jobs, self.leaves_lock = [], 0, False
         self.db.mset({self.key + "a": 100, self.key + "b": 0})
 
