@@ -32,6 +32,11 @@ $(TARGET)/orms/.$(PROFILE): $(DIST)/.npm $(TARGET)/orms/.made
 	tar -xzf $(DIST)/*.tgz --strip-components 1 -C $(@D)/node_modules/quorlock
 	@touch $@
 
+# conda-forge's uWSGI needs no compiler, and brings its own Python. Only slow tests use it.
+.PHONY: $(TARGET)/uwsgi
+$(TARGET)/uwsgi: setup-build
+	tools/conda.sh $@ 'uwsgi ==2.0.31' 'python 3.12.*'
+
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.
 PYTEST := env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup
 PYTEST_NEEDS := setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
@@ -54,7 +59,7 @@ test-python-slow: $(PYTEST_NEEDS) setup-databases ## the rest of test-python
 OUTSIDE_NEEDS := $(PYTEST_NEEDS) setup-databases $(TARGET)/programs/.made
 BACKENDS_NEED := $(OUTSIDE_NEEDS) mysql-servers setup-curator $(TARGET)/etcd-3.5/.made
 CLI_NEEDS := $(OUTSIDE_NEEDS) $(TARGET)/integrations/.$(PROFILE)
-INTEGRATIONS_NEED := $(CLI_NEEDS) $(BUILT)/libquorlock.so $(TARGET)/orms/.$(PROFILE) bindings-node/node_modules/.compiled mysql-servers
+INTEGRATIONS_NEED := $(CLI_NEEDS) $(BUILT)/libquorlock.so $(TARGET)/orms/.$(PROFILE) bindings-node/node_modules/.compiled mysql-servers $(TARGET)/uwsgi
 TRAFFIC := tests/backends/test_traffic.py
 PYTEST_SUITES := $(PYTEST) --timeout 240 --ignore $(TRAFFIC)
 
