@@ -309,7 +309,7 @@ fn a_rejected_certificate_is_explained() {
     for (server, ca, message) in [
         ("old", "ca", "has expired: it was valid until 20"),
         ("old", "old", "has expired: it was valid until 20"),
-        ("elsewhere", "ca", "the certificate of localhost is for Generic-cert: use one of its names in the URL"),
+        ("elsewhere", "ca", "the certificate of localhost is for Generic-cert: use a name from its subjectAltName"),
         ("client", "ca", "is for worker"),
     ] {
         let (_server, port) = certificates.server_of(server, &["--tls-auth-clients", "no"]);

@@ -229,3 +229,26 @@ fn every_certificate_in_ca_file_is_an_issuer() {
         assert_eq!(fixture.try_chain("localhost", "leaf middle", trusted), Ok(()), "{trusted}");
     }
 }
+
+/// Each certificate names the host and meets its CA's constraints, so only pinning it helps.
+#[test]
+fn a_certificate_that_webpki_cannot_match_is_accepted_as_its_rejection_advises() {
+    // The DER of `permitted;dirName` with the empty name, which permits every subject.
+    const ANY_DIRECTORY: &str = "nameConstraints=DER:30:08:a0:06:30:04:a4:02:30:00";
+    let fixture = Fixture::start("pinned");
+    for (constraints, names, cause) in [
+        (None, "DNS:localhost.", "without a final dot"),
+        (Some(ANY_DIRECTORY), "DNS:localhost", "name constraints"),
+        (
+            Some("nameConstraints=permitted;URI:.shop.test"),
+            "DNS:localhost,URI:spiffe://db.shop.test/a",
+            "name constraints",
+        ),
+    ] {
+        fixture.issue("root", "root", None, constraints.as_slice());
+        fixture.issue("leaf", "localhost", Some("root"), &[LEAF, &format!("subjectAltName={names}")]);
+        let message = fixture.try_chain("localhost", "leaf", "root").unwrap_err();
+        assert!(message.contains(cause) && message.contains("or pass this certificate as ca_file"), "{message}");
+        assert_eq!(fixture.try_chain("localhost", "leaf", "leaf"), Ok(()), "{constraints:?}, {names}");
+    }
+}

@@ -112,14 +112,16 @@ fn reason(error: &CertificateError, server: &CertificateDer, trust: Trust) -> St
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             let names = tbs.map(host_names).unwrap_or_default();
             let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
-            format!("{NAME_MISMATCH} {names}: use one of its names in the URL, or pass this certificate as ca_file")
+            let advice = "use a name from its subjectAltName, without a final dot, or pass this certificate as ca_file";
+            format!("{NAME_MISMATCH} {names}: {advice}")
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "is not a server certificate: its extendedKeyUsage lacks serverAuth".to_owned()
         }
-        // rustls has no variant for this error of webpki.
+        // rustls has no variant for this error of webpki, which also reports it for a dirName or URI constraint that is met.
         CertificateError::Other(other) if other.to_string() == "NameConstraintViolation" => {
-            "is rejected by the name constraints of its CA: reissue it with only names that they permit".to_owned()
+            let advice = "reissue it with only names that they permit, or pass this certificate as ca_file";
+            format!("is rejected by the name constraints of its CA: {advice}")
         }
         // The last two mean that the signer has the name of a trusted CA, but not its key.
         CertificateError::Other(_)
