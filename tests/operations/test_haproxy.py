@@ -1,4 +1,4 @@
-"""A former primary returns behind HAProxy, and calls itself a primary until the sentinels demote it. See docs/reference/moved-addresses.md."""
+"""A former primary behind HAProxy calls itself a primary until the sentinels demote it. See docs/reference/moved-addresses.md."""
 
 import contextlib
 import re
@@ -10,14 +10,27 @@ from typing import Any
 
 import pytest
 import quorlock
-from bed import ROOT, Bed
+from bed import Bed
 from databases import HOST, PASSWORD, free_port
 from deployment import until
 from programs import Program
 from stores import PROGRAMS
 
-(MANUAL,) = re.findall(r"^```text\n(listen .*?)^```", (ROOT / "docs/reference/moved-addresses.md").read_text(), re.MULTILINE | re.DOTALL)
-ROLE_ONLY = re.sub(r".*(info\\ server|uptime).*\n", "", MANUAL)
+ROLE_ONLY = r"""listen redis
+  mode tcp
+  balance leastconn
+  timeout connect 2s
+  timeout client 10m
+  timeout server 10m
+  default-server check inter 1s on-marked-down shutdown-sessions
+  option tcp-check
+  tcp-check send info\ replication\r\n
+  tcp-check expect string role:master
+"""
+WITH_UPTIME = ROLE_ONLY + r"""  tcp-check send info\ server\r\n
+  tcp-check expect rstring uptime_in_seconds:([3-9][0-9]|[0-9]{3})
+"""
+"""Also keeps a server out for its first 30 s."""
 SERVERS, SENTINELS, FORMER = range(3), range(3, 6), 0
 GRACE_PERIOD = 3
 """A server that has restarted grants no free lock for 2 s, by an uptime in whole seconds."""
@@ -38,7 +51,7 @@ class Balanced:
         for sentinel in SENTINELS:
             bed.cmd(sentinel, "SENTINEL", "SET", "mymaster", "down-after-milliseconds", 3000)
         own = [f"  bind {address}\n", *(f"  server {server} {HOST}:{self.ports[server]}\n" for server in SERVERS)]
-        (folder / "haproxy.cfg").write_text(re.sub(r"(?m)^ *(bind|server) .*\n", "", config) + "".join(own))
+        (folder / "haproxy.cfg").write_text(config + "".join(own))
         libraries = str(next(PROGRAMS.glob("lib/*-linux-gnu")))
         self.haproxy, self.url = start(PROGRAMS / "sbin/haproxy", "-db", "-f", "haproxy.cfg", LD_LIBRARY_PATH=libraries), f"redis://{address}"
         # HAProxy uses every server until its first check.
@@ -55,14 +68,17 @@ class Balanced:
     def fail_over(self, fault: str) -> int:
         """Returns the new primary, once it has a replica and HAProxy uses no other server."""
         self.bed.ask(fault, FORMER)
+        primary = self.await_promotion()
+        until(lambda: [server for server in SERVERS if self.admits(server)] == [primary], "HAProxy uses the new primary")
+        return primary
 
+    def await_promotion(self) -> int:
         def promoted() -> int | None:
             named = {self.bed.cmd(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] for sentinel in SENTINELS}
             return self.ports.index(named.pop()) if len(named) == 1 else None
 
         primary: int = until(promoted, "the sentinels name another primary")
         until(lambda: "state=online" in self.info(primary), "the other replica follows")
-        until(lambda: [server for server in SERVERS if self.admits(server)] == [primary], "HAProxy uses the new primary")
         return primary
 
 
@@ -84,9 +100,8 @@ CASES = {
     "confirm_replicas": Case(set(), options={"confirm_replicas": 1}),
     # The guard outlasts the former primary's time as a primary.
     "restart_guard": Case({"waiter"}, options={"restart_guard": True, "max_ttl": 25}),
-    "uptime_check": Case(set(), MANUAL),
-    "uptime_check_after_a_freeze": Case({"new client", "waiter"}, MANUAL, fault="freeze"),
-    "min_replicas_after_a_freeze": Case(set(), MANUAL, ("--min-replicas-to-write", 1), fault="freeze"),
+    "uptime_check_after_a_freeze": Case({"new client", "waiter"}, WITH_UPTIME, fault="freeze"),
+    "min_replicas_after_a_freeze": Case(set(), settings=("--min-replicas-to-write", 1), fault="freeze"),
 }
 
 
@@ -126,7 +141,7 @@ def test_only_the_manuals_remedies_keep_one_holder(
     returned_at = time.monotonic()
     assert not is_demoted()
     until(lambda: servers.admits(FORMER) or is_demoted(), "HAProxy or the sentinels have noticed the former primary")
-    assert servers.admits(FORMER) == (name != "uptime_check")
+    assert servers.admits(FORMER)
     until(lambda: try_a_new_client() or second_holders or time.monotonic() > returned_at + GRACE_PERIOD, "new clients have tried")
     assert all(lease.held for lease in leases.values())
     assert bed.cmd(primary, "CLIENT", "KILL", "USER", "holder")
@@ -135,6 +150,61 @@ def test_only_the_manuals_remedies_keep_one_holder(
     for lease in leases.values():
         with contextlib.suppress(quorlock.QuorlockError):
             lease.release()
+
+
+PLANNED = {
+    "uptime_check": Case({"new client"}, WITH_UPTIME),
+    **{remedy: CASES[remedy] for remedy in ("sentinel_url", "min_replicas", "confirm_replicas")},
+}
+
+
+@pytest.mark.parametrize("name", PLANNED)
+def test_only_the_manuals_remedies_keep_one_holder_after_a_planned_failover(
+    name: str, bed: Bed, start: Callable[..., Program], tmp_path: Path, stack: contextlib.ExitStack
+) -> None:
+    case = PLANNED[name]
+    servers = Balanced(bed, start, tmp_path, case.config, *case.settings)
+
+    def connect() -> quorlock.Client:
+        return quorlock.Client(servers.sentinel_url if case.uses_sentinels else servers.url, wait=120, **case.options)
+
+    # These connections make the promoted replica the least loaded server.
+    running = [stack.enter_context(connect()) for _ in range(4)]
+    for client in running:
+        client.acquire("first").release()
+    until(lambda: bed.cmd(SENTINELS[0], "SENTINEL", "FAILOVER", "mymaster") == "OK", "the failover begins")
+    primary = servers.await_promotion()
+    until(lambda: servers.admits(primary), "HAProxy uses the new primary")
+    assert servers.admits(FORMER)
+    holders: list[int] = []
+
+    def contend() -> None:
+        with connect() as new, contextlib.ExitStack() as held:
+            leases = []
+            for client in (running[0], new):
+                with contextlib.suppress(quorlock.UnavailableError):
+                    if lease := client.try_acquire(f"job/{len(holders)}"):
+                        leases.append(held.enter_context(lease))
+            holders.append(sum(lease.held for lease in leases))
+
+    def has_settled() -> bool:
+        with contextlib.suppress(quorlock.LockLostError):
+            contend()
+        return "role:slave" in servers.info(FORMER) and any(holders)
+
+    until(has_settled, "the sentinels have demoted the former primary, and a lock was granted")
+    assert max(holders) == 1 + len(case.second_holders), holders
+
+
+def test_an_uptime_check_makes_a_short_restart_end_a_lease(bed: Bed, start: Callable[..., Program], tmp_path: Path) -> None:
+    servers = Balanced(bed, start, tmp_path, WITH_UPTIME)
+    for sentinel in SENTINELS:
+        bed.cmd(sentinel, "SENTINEL", "SET", "mymaster", "down-after-milliseconds", 30_000)  # the default, so there is no failover
+    with quorlock.Client(servers.url, ttl=20, wait=60) as client:
+        lease = client.acquire("job")
+        bed.ask("kill", FORMER)
+        bed.ask("start", FORMER)
+        assert lease.wait_lost(40) and lease.lost_reason == "expired"
 
 
 def test_rise_30_makes_a_failover_outlast_the_default_ttl(bed: Bed, start: Callable[..., Program], tmp_path: Path) -> None:
