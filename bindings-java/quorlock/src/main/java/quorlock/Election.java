@@ -1,10 +1,12 @@
 package quorlock;
 
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Function;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -75,6 +77,7 @@ public final class Election extends LockOptions<Election> {
      *
      * <p>The campaign ignores {@link #waitTime}, and retries through outages. A loss interrupts the thread, as in {@link Lock#call}.
      * Another interrupt in the same term cannot always be told from that one, so close the client to stop the election reliably.
+     * Some connection pools report the interrupt as a plain {@code SQLException}, so one that follows it is logged and not thrown.
      *
      * @throws E if {@code body} throws it, unless it only reports the interrupt or the loss
      * @throws ClosedException if the client is closed
@@ -84,11 +87,25 @@ public final class Election extends LockOptions<Election> {
         Errors.notNull("body", body);
         while (true) {
             Lease lease = nextTerm().await();
-            Scope.Outcome<T> term = Scope.run(lease, body, Scope.<T>release(lease));
-            if (term.loss() == null) {
+            Scope.Outcome<T> term = Scope.run(lease, body, Scope.<T>release(lease), Election::isSqlException);
+            LockLostException loss = term.loss();
+            if (loss == null) {
                 return term.get();
             }
+            Stream.of(loss.getSuppressed()).flatMap(Scope::causes).filter(Election::isSqlException).findFirst().ifPresent(this::logDiscarded);
         }
+    }
+
+    /** Compares names, because the module java.sql may be absent. */
+    private static boolean isSqlException(Throwable error) {
+        return Stream.<Class<?>>iterate(error.getClass(), type -> type != null, Class::getSuperclass)
+                .anyMatch(type -> type.getName().equals("java.sql.SQLException"));
+    }
+
+    /** Omits the exception's message, which may contain a JDBC URL with its password. */
+    private void logDiscarded(Throwable sqlException) {
+        Log.write(System.Logger.Level.WARNING, "the leader's body threw an SQLException after its term was lost; campaigning again name="
+                + name + " kind=" + sqlException.getClass().getName() + " sql_state=" + ((SQLException) sqlException).getSQLState());
     }
 
     /** Like {@link #call(Body)}, for work that may throw any {@link Throwable}. */

@@ -9,6 +9,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import java.util.function.Function;
+import java.util.function.Predicate;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
@@ -50,6 +51,12 @@ final class Scope {
     /** Runs {@code body} on this thread, which is interrupted if the lease is lost. */
     static <T extends @Nullable Object, E extends Exception> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
             throws E {
+        return run(lease, body, ending, cause -> false);
+    }
+
+    /** Also takes an error for a reaction to the loss, if it follows our interrupt and one of its causes {@code mayReportInterrupt}. */
+    static <T extends @Nullable Object, E extends Exception> Outcome<T> run(
+            Lease lease, Body<Lease, T, E> body, Ending<T> ending, Predicate<Throwable> mayReportInterrupt) throws E {
         T value;
         Block block = new Block(lease);
         try (block) {
@@ -57,7 +64,9 @@ final class Scope {
             value = body.call(lease);
             UnfinishedWork.check(lease, body, value);
         } catch (Throwable error) {
-            LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)), block.hasInterrupted());
+            // An interrupt closes a virtual thread's socket, which reports no special exception.
+            boolean reportsInterrupt = block.hasInterrupted() && causes(error).anyMatch(mayReportInterrupt.or(SocketException.class::isInstance));
+            LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)), reportsInterrupt);
             if (loss == null) {
                 throw error;
             }
@@ -128,8 +137,8 @@ final class Scope {
     }
 
     /** Returns the loss if it explains the function's {@code error}. Otherwise that error counts, and carries the {@code failure}. */
-    private static @Nullable LockLostException lossBehind(Throwable error, Optional<Throwable> failure, boolean interrupted) {
-        if (failure.orElse(null) instanceof LockLostException loss && isReactionToLoss(error, interrupted)) {
+    private static @Nullable LockLostException lossBehind(Throwable error, Optional<Throwable> failure, boolean reportsInterrupt) {
+        if (failure.orElse(null) instanceof LockLostException loss && (reportsInterrupt || isReactionToLoss(error))) {
             loss.addSuppressed(error);
             return loss;
         }
@@ -141,15 +150,13 @@ final class Scope {
         return Stream.iterate(error, cause -> cause != null, Throwable::getCause).limit(MAX_CAUSES);
     }
 
-    private static boolean isReactionToLoss(Throwable error, boolean interrupted) {
+    private static boolean isReactionToLoss(Throwable error) {
         return causes(error).anyMatch(cause -> cause instanceof LockLostException
                 || cause instanceof StaleFenceException
                 || cause instanceof CancelledException
                 || cause instanceof CancellationException
                 || cause instanceof InterruptedException
                 || cause instanceof InterruptedIOException
-                || cause instanceof ClosedByInterruptException
-                // An interrupt closes a virtual thread's socket, which reports no special exception.
-                || (interrupted && cause instanceof SocketException));
+                || cause instanceof ClosedByInterruptException);
     }
 }

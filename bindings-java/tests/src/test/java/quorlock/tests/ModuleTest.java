@@ -22,11 +22,18 @@ class ModuleTest {
         Path main = Files.writeString(Files.createDirectory(folder.resolve("shop")).resolve("Main.java"), """
                 package shop;
                 public class Main {
-                    public static void main(String[] args) {
+                    public static void main(String[] args) throws Exception {
                         try (quorlock.Client client = quorlock.Client.create("memory://shop")) {
                             var lock = new quorlock.locks.QuorlockReentrantLock(client, "stock");
                             System.out.println(lock.tryLock() + " " + ModuleLayer.boot().modules().size());
                             client.breakLock("stock");
+                            // After its interrupt, an election looks for an SQLException, whose module is absent.
+                            client.election("leader").ttl(java.time.Duration.ofSeconds(3)).run(term -> {
+                                if (client.stats().acquired() == 2) {
+                                    client.breakLock("leader");
+                                    new java.util.concurrent.CountDownLatch(1).await();
+                                }
+                            });
                         }
                     }
                 }
