@@ -148,6 +148,7 @@
         <module>starter-tests</module>
         <module>data-source-tests</module>
         <module>kotlin-tests</module>
+        <module>reactive-tests</module>
       </modules>
     </profile>
     <!-- Error Prone checks all code, and NullAway the nullness annotations of the main code. -->

@@ -81,6 +81,6 @@ $(NEW_JDK): setup-build
 JAVA_TESTS = $(MAVEN) --fail-at-end -Dquorlock.newJava=$(abspath $(NEW_JDK))/bin/java test
 .PHONY: test-java
 test-java: setup-redis setup-tls setup-databases testbed jar lint-java $(NEW_JDK) $(TARGET)/mysql-9 ## lint and test the Java package and its modules
-	$(JAVA_TESTS) -Ptests -pl testbed,tests,conformance,adapter-tests,starter-tests,data-source-tests,kotlin-tests
+	$(JAVA_TESTS) -Ptests -pl testbed,tests,conformance,adapter-tests,starter-tests,data-source-tests,kotlin-tests,reactive-tests
 	$(JAVA_TESTS) -Ptests,boot-3 -pl testbed,starter-tests
 	$(MAKE) shop-run

@@ -1,4 +1,5 @@
 import java.nio.file.Path
+import java.time.Duration
 import kotlin.io.path.readText
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertTrue
@@ -22,6 +23,11 @@ class ManualTest {
     @Test
     fun kotlinsOwnRunTakesNoPermit() = Client.create("memory://run").use { client ->
         assertEquals(4, client.semaphore("gpu", 4).run { available() })
+    }
+
+    @Test
+    fun kotlinsOwnRunIgnoresASchedule() = Client.create("memory://schedule").use { client ->
+        assertEquals(2, (1..2).sumOf { client.scheduled("report").every(Duration.ofDays(1)).run { 1 } })
     }
 
     @Test

@@ -18,8 +18,11 @@ final class UnfinishedWork {
             "io.reactivex.rxjava3.core.ObservableSource",
             "io.reactivex.rxjava3.core.SingleSource",
             "io.smallrye.mutiny.Uni",
+            "io.vertx.core.Future",
             "kotlin.sequences.Sequence",
-            "kotlinx.coroutines.flow.Flow");
+            "kotlinx.coroutines.Job",
+            "kotlinx.coroutines.flow.Flow",
+            "scala.concurrent.Future");
 
     // The values are of the JDK's types, so they do not keep this library's class loader alive.
     private static final ClassValue<Boolean> IS_LAZY = new ClassValue<>() {

@@ -1,0 +1,15 @@
+package quorlock.reactive;
+
+import java.util.function.Function;
+import quorlock.Lease;
+import quorlock.Lock;
+import reactor.core.publisher.Mono;
+
+final class ReactorRecipe {
+    private ReactorRecipe() {}
+
+    static <T> Mono<T> locked(Lock lock, Function<Lease, Mono<T>> work) { // Reactor
+        return Mono.deferContextual(context ->
+                Mono.fromFuture(lock.callAsync(lease -> work.apply(lease).contextWrite(context).toFuture())));
+    }
+}
