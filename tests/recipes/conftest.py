@@ -1,8 +1,17 @@
 """Prints the tables of recipes and events, and the mock vendor's figures."""
 
+import contextlib
+
 import pytest
 
 from .events import EVENTS, sigint
+from .vendor import Vendor
+
+
+@pytest.fixture
+def vendor():
+    with contextlib.closing(Vendor()) as vendor:
+        yield vendor
 
 
 @pytest.fixture

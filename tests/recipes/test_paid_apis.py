@@ -1,6 +1,5 @@
-"""The page on paid APIs, with its own limits and periods, in several processes against a mock vendor."""
+"""The page on paid APIs, with its own limits and periods, in several processes that use the openai package against a mock vendor."""
 
-import contextlib
 import json
 import shutil
 import time
@@ -12,7 +11,7 @@ from integrations.pages import fetch, write_page
 from programs import eventually
 
 from .builds import LIBRARIES
-from .vendor import REQUESTS, TOKENS, WINDOW, Vendor
+from .vendor import REQUESTS, TOKENS, WINDOW
 
 pytestmark = pytest.mark.slow
 
@@ -23,17 +22,11 @@ def url(bed):
 
 
 @pytest.fixture
-def vendor():
-    with contextlib.closing(Vendor()) as vendor:
-        yield vendor
-
-
-@pytest.fixture
 def workers(start, tmp_path, vendor):
-    def workers(count):
-        write_page("frameworks/paid-apis", tmp_path, 0, [])
+    def workers(count, *changes):
+        write_page("frameworks/paid-apis", tmp_path, 0, changes)
         shutil.copy(Path(__file__).with_name("work") / "callers.py", tmp_path)
-        env = {"VENDOR_URL": vendor.url, "PYTHONPATH": str(LIBRARIES / "python"), "no_proxy": "127.0.0.1"}
+        env = vendor.environment() | {"PYTHONPATH": str(LIBRARIES / "python"), "OPENAI_LOG": "info"}
         started = [start("python", "callers.py", SEED=str(seed), **env) for seed in range(count)]
         for worker in started:
             worker.expect("ready")
@@ -46,15 +39,24 @@ def order(worker, tenant, *, tasks=1, calls=1, estimate=100, cost=(100, 100), se
     worker.type(f"{tenant} {tasks} {calls} {estimate} {cost[0]} {cost[1]} {seconds}\n")
 
 
+def budget(client, tenant):
+    return client.rate_limit(f"budgets/{tenant}", 1_000_000, 86_400, strict=True)
+
+
+def spent(client, tenant):
+    return 1_000_000 - budget(client, tenant).peek().remaining
+
+
 @pytest.mark.parametrize("cost, allowed", [(1, REQUESTS), (TOKENS // 4, 4)])
 def test_the_vendor_refuses_what_exceeds_its_limits(cost, allowed, vendor):
-    answers = [fetch(vendor.server_port, "/complete", json.dumps({"prompt": f"a {cost} 0"}).encode()) for _ in range(allowed + 2)]
+    request = json.dumps({"messages": [{"content": f"a {cost} 0"}]}).encode()
+    answers = [fetch(vendor.server_port, "/chat/completions", request) for _ in range(allowed + 2)]
     assert answers[allowed:] == [429, 429] and (len(vendor.accepted), len(vendor.refused)) == (allowed, 2)
 
 
 LOADS = {
     "high estimates": {"estimate": 1000, "cost": (200, 800)},
-    "low estimates": {"estimate": 500, "cost": (400, 1000)},
+    "long prompts": {"estimate": 12_000, "cost": (11_000, 12_000)},
     "small requests": {"estimate": 100, "cost": (20, 80)},
 }
 
@@ -71,7 +73,7 @@ def test_a_backlog_uses_most_of_the_vendors_limit(load, workers, vendor, record_
     record_property("vendor", (load, f"{sustained:.0%} of its limit in the second minute, peak {peak:.0%}, {refused} refusals, {calls} calls"))
     assert not any("failed" in worker.out for worker in started), started
     assert sustained > 0.6  # Without refunds, high estimates would use 40%.
-    assert refused <= calls / 100
+    assert refused == 0
 
 
 def test_concurrent_calls_are_capped_across_workers(workers, vendor):
@@ -87,25 +89,22 @@ def test_concurrent_calls_are_capped_across_workers(workers, vendor):
     assert vendor.most_running == 20
 
 
-def test_one_refusal_pauses_all_workers(workers, vendor, bed):
-    first, second = workers(2)
-    vendor.closed_until = time.monotonic() + 15
-    order(first, "a")
-    eventually(lambda: bed.cmd(0, "KEYS", "*llm/pause*"))
-    order(second, "b", tasks=10)
-    first.expect("a done")
-    second.expect("(b done.*){10}")
-    assert [call.tenant for call in vendor.refused] == ["a"]
-
-
-def test_a_call_that_is_always_refused_fails_and_frees_its_permit(workers, vendor, client, monkeypatch):
-    attempts = []
-    monkeypatch.setattr(vendor, "admit", lambda *call: attempts.append(call) or 1)
+def test_the_sdk_waits_out_a_refusal_and_retries_a_server_error(workers, vendor, client):
     (worker,) = workers(1)
-    order(worker, "a")
-    worker.expect("a failed: HTTPStatusError")
-    assert len(attempts) == 5
-    eventually(lambda: client.semaphore("llm/calls", 20).available() == 20)
+    vendor.failures.append(503)
+    vendor.closed_until = time.monotonic() + 10
+    order(worker, "a", estimate=5_000)
+    worker.expect("a done")
+    assert (len(vendor.failures), len(vendor.refused), spent(client, "a")) == (0, 1, 100)
+
+
+@pytest.mark.parametrize("status, attempts, error", [(429, 3, "RateLimitError"), (503, 3, "InternalServerError"), (400, 1, "BadRequestError")])
+def test_a_refused_call_costs_the_tenant_nothing_and_frees_its_permit(status, attempts, error, workers, vendor, client):
+    vendor.failures += [status] * attempts
+    (worker,) = workers(1)
+    order(worker, "a", estimate=5_000)
+    worker.expect(f"a failed: {error}")
+    assert (vendor.failures, spent(client, "a"), client.semaphore("llm/calls", 20).available()) == ([], 0, 20)
 
 
 def test_a_small_tenant_does_not_wait_for_the_backlog_of_a_large_one(workers, vendor):
@@ -120,8 +119,8 @@ def test_a_small_tenant_does_not_wait_for_the_backlog_of_a_large_one(workers, ve
 
 def test_a_tenant_pays_the_actual_cost_and_stops_when_its_budget_is_spent(workers, vendor, client):
     (worker,) = workers(1)
-    assert client.rate_limit("budgets/a", 1_000_000, 86_400).take(1_000_000 - 9_000)
-    # With refunds, 9,000, 7,000 and 5,000 tokens cover the estimate. The missing 1,900 take minutes to refill.
+    assert budget(client, "a").take(1_000_000 - 9_000)
+    # With refunds, 9,000, 7,000 and 5,000 tokens cover the estimate.
     order(worker, "a", calls=10, estimate=4_900, cost=(2_000, 2_000))
     worker.expect("a failed: LockBusyError")
     assert len(vendor.accepted) == 3
@@ -129,24 +128,22 @@ def test_a_tenant_pays_the_actual_cost_and_stops_when_its_budget_is_spent(worker
     worker.expect("b done")
 
 
-def test_the_burst_bounds_an_estimate_but_not_a_reply(workers):
+def test_an_estimate_above_the_burst_is_served_and_refunded(workers, client):
     (worker,) = workers(1)
-    order(worker, "a", estimate=10_001)
-    worker.expect("a failed: InvalidArgumentError")
-    order(worker, "b", cost=(20_000, 20_000))
-    worker.expect("b done")
+    order(worker, "a", estimate=12_000)
+    worker.expect("a done")
+    assert spent(client, "a") == 100
 
 
-def assert_spent(client, tenant, tokens):
-    """Allows for the budget's refill, which is 12 tokens per second."""
-    assert tokens - 2_000 < 1_000_000 - client.rate_limit(f"budgets/{tenant}", 1_000_000, 86_400).peek().remaining <= tokens
-
-
-def test_an_estimate_above_the_burst_costs_the_tenant_nothing(workers, client):
+def test_a_cost_above_the_estimate_is_not_counted(workers, client):
     (worker,) = workers(1)
-    order(worker, "a", estimate=50_000)
-    worker.expect("a failed: InvalidArgumentError")
-    assert_spent(client, "a", 0)
+    order(worker, "a", estimate=500, cost=(20_000, 20_000))
+    worker.expect("a done")
+    assert spent(client, "a") == 500
+
+
+def await_token_waiters(vendor, client):
+    eventually(lambda: vendor.accepted and client.semaphore("llm/calls", 20).available() == 10)
 
 
 def test_cancelled_calls_cost_the_tenant_only_if_they_were_sent(workers, vendor, client):
@@ -154,37 +151,69 @@ def test_cancelled_calls_cost_the_tenant_only_if_they_were_sent(workers, vendor,
     (worker,) = workers(1)
     # One call is sent, nine wait for tokens, and the others for their turn.
     order(worker, "a", tasks=30, estimate=10_000)
-    eventually(lambda: vendor.accepted and client.rate_limit("budgets/a", 1_000_000, 86_400).peek().remaining < 705_000)
+    await_token_waiters(vendor, client)
     worker.type("cancel\n")
     eventually(lambda: worker.out.count("a failed: CancelledError") == 30, worker.__repr__)
-    assert_spent(client, "a", 10_000 * len(vendor.accepted))
+    assert spent(client, "a") == 10_000 * len(vendor.accepted)
 
 
-def test_a_call_that_is_cancelled_after_a_refusal_costs_the_tenant_nothing(workers, vendor, client, bed):
-    (worker,) = workers(1)
-    vendor.closed_until = time.monotonic() + 600
+def test_a_tenant_without_a_budget_takes_no_tokens_from_the_others(workers, client):
+    (worker,) = workers(1, ("80_000, 60", "80_000, 86_400"))  # The bucket hardly refills.
+    assert budget(client, "a").take(1_000_000)
     order(worker, "a", estimate=5_000)
-    eventually(lambda: bed.cmd(0, "KEYS", "*llm/pause*"))
+    worker.expect("a failed: LockBusyError")
+    assert client.rate_limit("llm/tokens", 80_000, 86_400, burst=10_000).peek().remaining == 10_000
+
+
+def test_a_call_that_is_cancelled_after_a_refusal_costs_the_tenant_nothing(workers, vendor, client):
+    (worker,) = workers(1)
+    vendor.closed_until = time.monotonic() + 100
+    order(worker, "a", estimate=5_000)
+    worker.expect("Retrying request")
     worker.type("cancel\n")
     worker.expect("a failed: CancelledError")
-    assert_spent(client, "a", 0)
+    assert spent(client, "a") == 0
 
 
 def test_an_unreachable_vendor_costs_the_tenant_nothing(workers, vendor, client):
     vendor.url = f"http://127.0.0.1:{free_port()}"
     (worker,) = workers(1)
     order(worker, "a", estimate=5_000)
-    worker.expect("a failed: ConnectError")
-    assert_spent(client, "a", 0)
+    worker.expect("a failed: APIConnectionError")
+    assert spent(client, "a") == 0
 
 
-def test_a_reply_does_not_wait_for_its_excess_which_is_still_counted(workers, vendor, client):
-    (worker,) = workers(1)
+def test_a_call_that_times_out_after_it_was_sent_costs_its_estimate(workers, vendor, client):
     vendor.replying.clear()
-    order(worker, "a", tasks=10, cost=(10_000, 10_000))
+    (worker,) = workers(1, ("AsyncOpenAI()", "AsyncOpenAI(timeout=openai.Timeout(60, read=0.5))"))
+    order(worker, "a", estimate=5_000)
+    worker.expect("a failed: APITimeoutError")
+    assert spent(client, "a") == 5_000
+
+
+@pytest.mark.parametrize("replies_in_time", [True, False])
+def test_a_shutdown_with_a_backlog_charges_only_for_the_calls_that_were_sent(replies_in_time, workers, vendor, client):
+    """The estimates of the backlog exceed the budget, but its cost does not."""
+    vendor.replying.clear()
+    (worker,) = workers(1)
+    order(worker, "a", tasks=1_200, estimate=900, cost=(500, 500))
     eventually(lambda: vendor.running == 10)
-    vendor.replying.set()
-    worker.expect("(a done.*){10}")
-    eventually(lambda: client.semaphore("llm/calls", 20).available() == 20)
-    # The excess takes over a minute to refill. Had the replies waited for it, no reservation would be left.
-    eventually(lambda: client.rate_limit("{llm}/tokens", 80_000, 60, burst=10_000).peek().retry_after > 10)
+    worker.type(f"close {60 if replies_in_time else 0.5}\n")
+    if replies_in_time:
+        order(worker, "b")
+        worker.expect("b failed: ClosedError")
+        vendor.replying.set()
+    worker.expect("closed")
+    eventually(lambda: worker.out.count("a failed") + worker.out.count("a done") == 1_200, worker.__repr__)
+    assert "LockBusyError" not in worker.out
+    assert len(vendor.accepted) == 10 and spent(client, "a") == 10 * (500 if replies_in_time else 900)
+
+
+def test_a_shutdown_charges_nothing_for_the_calls_that_wait_for_tokens(workers, vendor, client):
+    (worker,) = workers(1)
+    order(worker, "a", tasks=200, estimate=10_000, cost=(10_000, 10_000))
+    await_token_waiters(vendor, client)
+    worker.type("close 2\n")
+    worker.expect("closed")
+    eventually(lambda: worker.out.count("a failed") + worker.out.count("a done") == 200, worker.__repr__)
+    assert spent(client, "a") == 10_000 * len(vendor.accepted)

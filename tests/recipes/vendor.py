@@ -1,6 +1,7 @@
-"""A mock LLM vendor on loopback. It enforces 500 requests and 100,000 tokens in any minute, and counts its refusals.
+"""A mock of OpenAI's chat completions on loopback. It enforces 500 requests and 100,000 tokens in any minute, and counts its refusals.
 
 A prompt is "TENANT COST SECONDS": the reply costs that many tokens, which count on arrival, and takes that long.
+A streamed reply has one word, and then stalls until its caller hangs up.
 """
 
 import contextlib
@@ -24,18 +25,34 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_POST(self):
-        tenant, cost, seconds = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["prompt"].split()
-        if retry_after := self.server.admit(tenant, int(cost)):
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        tenant, cost, seconds = request["messages"][0]["content"].split()
+        if self.server.failures:
+            self.answer(self.server.failures.pop(0), {"error": {"message": "the vendor's secret"}}, {})
+        elif retry_after := self.server.admit(tenant, int(cost)):
             self.answer(429, {}, {"Retry-After": math.ceil(retry_after)})
+        elif request.get("stream"):
+            self.stream()
         else:
             self.server.work(float(seconds))
-            self.answer(200, {"tokens": int(cost)}, {})
+            self.answer(200, {"choices": [], "usage": {"total_tokens": int(cost)}}, {})
+
+    def stream(self):
+        self.close_connection = True
+        with contextlib.suppress(OSError):
+            if self.server.replying.is_set():
+                self.send_response(200)
+                self.send_header("Content-Type", "text/event-stream")
+                self.end_headers()
+                self.wfile.write(b'data: {"choices": [{"delta": {"content": "first"}}]}\n\n')
+            self.rfile.read(1)
+        self.server.aborted.set()
 
     def answer(self, status, value, headers):
         body = json.dumps(value).encode()
         with contextlib.suppress(OSError):
             self.send_response(status)
-            for name, text in (headers | {"Content-Length": len(body)}).items():
+            for name, text in (headers | {"Content-Type": "application/json", "Content-Length": len(body)}).items():
                 self.send_header(name, str(text))
             self.end_headers()
             self.wfile.write(body)
@@ -50,11 +67,17 @@ class Vendor(ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
-        self.mutex, self.replying = threading.Lock(), threading.Event()
+        self.mutex, self.replying, self.aborted = threading.Lock(), threading.Event(), threading.Event()
         self.replying.set()
         self.accepted, self.refused = [], []
+        self.failures = []
+        """The statuses with which the next requests fail."""
         self.running = self.most_running = self.closed_until = 0
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def environment(self):
+        """Points an SDK at this vendor."""
+        return {"OPENAI_BASE_URL": self.url, "OPENAI_API_KEY": "test", "no_proxy": "127.0.0.1", "NO_PROXY": "127.0.0.1"}
 
     def admit(self, tenant, cost):
         """Returns 0, or after how many seconds to try again."""
