@@ -146,7 +146,7 @@ class Server(Loop):
 
 
 class Chat(Server):
-    """A server that answers 409 instead of waiting for the lock, so its callers poll."""
+    """A server that answers 409 after a short wait for the lock, so its callers poll."""
 
     burst, try_later = 20, {409, 503}
 

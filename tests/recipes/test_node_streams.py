@@ -2,12 +2,14 @@
 
 import contextlib
 import http.client
+import re
 import shutil
 import socket
 import time
 from pathlib import Path
 
 import pytest
+from bed import ROOT
 from databases import free_port
 from integrations.pages import fetch, write_page
 from programs import eventually
@@ -20,6 +22,12 @@ LOCK = "chats/42"
 WORK = "for (const word of ['Hello', 'world'])"
 DRIVEN = [(WORK, "for await (const word of model())"), ("// chat.mjs\n", "// chat.mjs\nimport { model } from './model.mjs'\n")]
 ENDLESS = (WORK, "for (const word = 'x'.repeat(65_536); ; await new Promise(setImmediate))")
+(SDK_CALL,) = re.findall(r"`(openai\..*?)`", (ROOT / "docs/frameworks/node-streams.md").read_text())
+WITH_SDK = [
+    (WORK, f"for await (const {{ choices: [{{ delta: {{ content: word }} }}] }} of await {SDK_CALL})"),
+    ("// chat.mjs\n", "// chat.mjs\nimport OpenAI from 'openai'\nconst openai = new OpenAI(), body = { messages: [{ content: 'a 1 0' }] }\n"),
+    ("  } catch (cause)", "    yield 'end marker'\n  } catch (cause)"),
+]
 HTTP2 = [
     ("Fastify({", "Fastify({ http2: true,"),
     ("// hono.mjs\n", "// hono.mjs\nimport { createServer } from 'node:http2'\n"),
@@ -34,6 +42,7 @@ def ttl(seconds):
 
 NO_EXPIRY = ttl(600)
 """Only a release can free the lock before a test times out."""
+LONG_WAIT = ("wait: 1_000", "wait: 60_000")
 
 
 @pytest.fixture
@@ -47,11 +56,11 @@ def port():
 
 
 @pytest.fixture
-def serve(main, start, tmp_path, port):
+def serve(main, start, tmp_path, port, vendor):
     def serve(*changes):
         shutil.copy(Path(__file__).with_name("work") / "model.mjs", tmp_path)
         write_page("frameworks/node-streams", tmp_path, port, changes)
-        server = start("node", main)
+        server = start("node", main, **vendor.environment())
         eventually(lambda: socket.create_connection(("127.0.0.1", port)), server.__repr__).close()
         return server
 
@@ -87,6 +96,13 @@ def first_word(server, connection):
     return response
 
 
+def rest_of(response):
+    try:
+        return response.read()
+    except http.client.IncompleteRead as cut:
+        return cut.partial
+
+
 def assert_recovers(server, client, call):
     """The model has stopped, the lock becomes free, and the next caller gets a whole reply."""
     server.expect("stopped")
@@ -117,7 +133,7 @@ def test_the_lock_is_held_until_the_stream_ends(serve, call, client):
 
 def serve_with_grants_paused(serve, bed, *changes):
     announced = ("  for (const signal", "  locks.ping().then(() => console.log('connected'))\n  for (const signal")
-    server = serve(ENDLESS, announced, NO_EXPIRY, ("ttl: 600_000", "ttl: 600_000, serverTimeout: 60_000"), *changes)
+    server = serve(ENDLESS, announced, NO_EXPIRY, ("ttl: 600_000", "ttl: 600_000, serverTimeout: 60_000"), LONG_WAIT, *changes)
     server.expect("connected")
     bed.cmd(0, "CLIENT", "PAUSE", 60_000, "WRITE")
 
@@ -144,7 +160,7 @@ def test_a_disconnect_frees_the_lock_after_the_running_step(words, serve, call, 
         first_word(server, connection)
     server.expect(f"(thinking.*){{{words + 1}}}")
     hang_up(connection)
-    for _ in range(10):
+    for _ in range(2):
         assert call().getresponse().status == 409
     server.type("flood\n")
     assert_recovers(server, client, call)
@@ -176,7 +192,7 @@ def test_max_hold_frees_the_lock_of_a_caller_who_stops_reading(serve, call, clie
 @both_servers
 @pytest.mark.parametrize("words", [0, 1])
 def test_no_word_is_sent_after_a_loss(words, serve, call, client):
-    announced = ("answer(lease) {\n", "answer(lease) {\n  lease.signal.addEventListener('abort', () => console.log('aborted'))\n")
+    announced = ("answer(lease, signal) {\n", "answer(lease, signal) {\n  signal.addEventListener('abort', () => console.log('aborted'))\n")
     server = serve(*DRIVEN, ttl(6), announced)
     connection = call()
     response = first_word(server, connection) if words else None
@@ -184,22 +200,84 @@ def test_no_word_is_sent_after_a_loss(words, serve, call, client):
     client.break_lock(LOCK)
     server.expect("aborted")
     server.type("late\n")
-    try:
-        rest = (response or connection.getresponse()).read()
-    except http.client.IncompleteRead as cut:
-        rest = cut.partial
-    assert rest == b""
+    response = response or connection.getresponse()
+    rest = rest_of(response)
+    assert rest == b"" or (response.status == 500 and b"late" not in rest)
     assert_recovers(server, client, call)
+
+
+@both_servers
+@pytest.mark.parametrize("words", [0, 1])
+def test_a_disconnect_aborts_the_models_request_and_frees_the_lock(words, serve, call, client, vendor):
+    if not words:
+        vendor.replying.clear()
+    server = serve(*WITH_SDK, NO_EXPIRY)
+    connection = call()
+    eventually(lambda: vendor.accepted, server.__repr__)
+    if words:
+        assert connection.getresponse().readline() == b"first\n"
+    hang_up(connection)
+    assert vendor.aborted.wait(60)
+    eventually(lambda: not client.inspect(LOCK).held, server.__repr__)
+    server.process.terminate()
+    assert "Error" not in repr(server.exits())
+
+
+@both_servers
+def test_a_loss_aborts_the_models_request_and_sends_no_end_marker(serve, call, client, vendor):
+    serve(*WITH_SDK, ttl(6))
+    response = call().getresponse()
+    assert response.readline() == b"first\n"
+    client.break_lock(LOCK)
+    assert vendor.aborted.wait(60)
+    assert rest_of(response) == b""
+    assert call().getresponse().status == 200
+
+
+@both_servers
+def test_a_vendors_error_is_logged_and_does_not_reach_the_caller(main, serve, call, client, vendor):
+    vendor.failures.append(401)
+    server = serve(*WITH_SDK, NO_EXPIRY)
+    response = call().getresponse()
+    assert response.status == {"fastify.mjs": 500, "hono.mjs": 200}[main]  # Hono has sent its status before the model begins.
+    assert not re.search(b"secret|end marker", rest_of(response))
+    server.expect("the vendor's secret")
+    eventually(lambda: not client.inspect(LOCK).held)
+
+
+OTHER_ROUTE = {
+    "fastify.mjs": "app.post('/login', async () => { throw Object.assign(new Error('log in'), { status: 401, headers }) })",
+    "hono.mjs": "app.post('/login', () => { throw new HTTPException(401, { res: new Response('log in', { headers }) }) })",
+}
+
+
+@both_servers
+def test_the_errors_of_other_routes_are_left_to_the_framework(main, serve, call):
+    route = f"import {{ HTTPException }} from 'hono/http-exception'\nconst headers = {{ 'WWW-Authenticate': 'Basic' }}\n{OTHER_ROUTE[main]}\n"
+    serve(("app.post(", route + "app.post("))
+    response = call("login").getresponse()
+    assert (response.status, response.getheader("WWW-Authenticate")) == (401, "Basic") and b"log in" in response.read()
+
+
+@both_servers
+def test_a_message_that_overtakes_the_last_replys_release_is_served(serve, call, client):
+    """The lease stands for another instance, whose reply has ended."""
+    serve()
+    lease = client.acquire(LOCK)
+    connection = call()
+    eventually(lambda: client.inspect(LOCK).waiters)
+    lease.release()
+    assert connection.getresponse().read() == b"Hello\nworld\n"
 
 
 @pytest.mark.parametrize("main", ["fastify.mjs"])
 def test_fastify_frees_the_lock_of_a_returned_value_after_a_disconnect(serve, call, client, port):
     route = """
 app.addHook('onSend', (request, reply, payload) => new Promise((resolve) => setTimeout(resolve, 5, payload)))
-app.post('/chats/42', () =>
+app.post('/chats/42', { errorHandler }, () =>
   locks.withLock('chats/42', options, async (lease) => {
     const words = []
-    for await (const word of answer(lease)) words.push(word)
+    for await (const word of answer(lease, lease.signal)) words.push(word)
     return words
   }))
 """
