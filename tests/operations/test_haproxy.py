@@ -162,6 +162,7 @@ PLANNED = {
 def test_only_the_manuals_remedies_keep_one_holder_after_a_planned_failover(
     name: str, bed: Bed, start: Callable[..., Program], tmp_path: Path, stack: contextlib.ExitStack
 ) -> None:
+    """The locks are taken once the other replica follows. Until then, only a Sentinel URL protects one that the former primary grants."""
     case = PLANNED[name]
     servers = Balanced(bed, start, tmp_path, case.config, *case.settings)
 
