@@ -7,9 +7,8 @@ use crate::settings::{SERVER_TIMEOUT, Settings};
 use crate::show::{GREEN, RED, YELLOW, paint};
 use crate::wrap::{terminal_width, wrap};
 use crate::{escape, obstacle};
-use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose_and_probe, failover_note};
+use quorlock::bridge::{Check, Finding, Risk, block_on, diagnose_and_probe};
 use serde_json::{Value, json};
-use std::thread;
 
 /// How many servers, or different details, one entry names. The JSON has all.
 const MAX_LISTED: usize = 3;
@@ -30,13 +29,8 @@ pub(crate) fn doctor(settings: &Settings, arguments: &DoctorArguments) -> Outcom
     let prefix = arguments.prefix.as_deref();
     let client = settings.for_test_lock(prefix).examiner()?;
     let pinged = block_on(client.ping(SERVER_TIMEOUT))?;
-    // The two run concurrently, so that a server that hangs delays the report only once.
-    let (diagnosis, note) = thread::scope(|scope| {
-        let note = (!arguments.json).then(|| scope.spawn(|| block_on(failover_note(&client))));
-        let diagnosis = block_on(diagnose_and_probe(&client, &pinged, prefix, arguments.ttl, arguments.server_timeout));
-        (diagnosis, note.and_then(|note| note.join().ok()?))
-    });
-    let (findings, grant_errors) = diagnosis?;
+    let (findings, grant_errors, note) =
+        block_on(diagnose_and_probe(&client, &pinged, prefix, arguments.ttl, arguments.server_timeout))?;
     let obstacle = obstacle::to_grant(&client, &pinged, &grant_errors);
     // That test lock reaches neither a cluster's other primaries, nor a database without the schema.
     let refusal = findings.iter().find(|it| pinged.len() == 1 && it.check == Check::TestLock && it.risk.is_some());

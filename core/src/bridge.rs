@@ -295,26 +295,18 @@ pub async fn diagnose(
 }
 
 /// Combines [`diagnose`] and [`probe()`], and returns the results of both. Unlike them, it can explain why a test lock has failed.
+/// The last result says which TTL outlasts a failover of Sentinel or Cluster.
 pub async fn diagnose_and_probe(
     client: &Client,
     pinged: &[ServerStatus],
     prefix: Option<&str>,
     ttl: Option<Duration>,
     timeout: Option<Duration>,
-) -> Result<(Vec<Finding>, Vec<Option<Error>>)> {
+) -> Result<(Vec<Finding>, Vec<Option<Error>>, Option<String>)> {
     let test_locks = probe::probe(&client.handle, prefix, pinged.iter().map(is_usable).collect());
     let pinged = pinged.iter().map(to_pinged).collect();
-    let (findings, failures) = doctor::diagnose(&client.handle, pinged, test_locks, prefix, ttl, timeout).await?;
-    Ok((findings, probe::to_errors(failures)))
-}
-
-/// Says which TTL outlasts a failover of the Sentinel or Cluster deployment that `client` has just pinged. Returns `None` for other
-/// servers, and if their setting cannot be read.
-pub async fn failover_note(client: &Client) -> Option<String> {
-    // A quorum keeps its leases while one of its servers fails over.
-    let [backend] = &client.handle.existing_state()?.backends[..] else { return None };
-    let timeout = backend.connection().failure_timeout();
-    Some(runtime::run(Box::pin(async { Ok(timeout.await) })).await.ok()??.note())
+    let (findings, failures, note) = doctor::diagnose(&client.handle, pinged, test_locks, prefix, ttl, timeout).await?;
+    Ok((findings, probe::to_errors(failures), note))
 }
 
 fn to_pinged(server: &ServerStatus) -> doctor::Pinged {

@@ -1,6 +1,7 @@
 //! What the checks of all backends share. A backend reads [`Facts`], and a pure function judges them. A fact that is missing ends that
 //! function with `?`, so whatever could not be read is unknown and never ok.
 
+use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, NO_COST, Risk};
@@ -107,6 +108,8 @@ pub(crate) struct Examination {
     pub is_cluster_node: bool,
     /// Set if commits wait for replicas. It has a risk if too few of them are connected.
     pub commit_wait: Option<(Option<Risk>, String)>,
+    /// The longest one that the servers or their sentinels report.
+    pub failure_timeout: Option<FailureTimeout>,
 }
 
 /// A server's settings and counters as lines of `name:value`, or why they could not be read.

@@ -2,7 +2,6 @@
 
 use crate::backend::atomic::AtomicUpdates;
 use crate::backend::checks::Examination;
-use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::keys::Keys;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
@@ -144,10 +143,6 @@ pub(crate) trait Connection: Send + Sync {
     fn ping(&self, timeout: Duration) -> Response<Pong>;
     /// Reads and judges the servers' settings, within seconds. It changes nothing, and names no key but those of `test_lock`.
     fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination>;
-    /// Reads the longest [`FailureTimeout`] of the servers that a ping has discovered, within seconds. `None` if none reports it.
-    fn failure_timeout(&self) -> BoxFuture<'static, Option<FailureTimeout>> {
-        Box::pin(async { None })
-    }
     /// The addresses of a cluster's primaries, once a ping has discovered them. Empty if one server has all keys.
     fn primaries(&self) -> Vec<String> {
         Vec::new()

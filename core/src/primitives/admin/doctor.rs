@@ -4,6 +4,7 @@
 use super::outage::{self, TestLock};
 use super::probe;
 use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, Verdict, ok, risk_if, step, unusable};
+use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::interface::Backend;
 use crate::error::{Result, backend::BackendError};
 use crate::lease::{client_handle::ClientHandle, client_state::ClientState};
@@ -39,6 +40,7 @@ pub(crate) struct Pinged {
 }
 
 /// Examines all servers concurrently. `ttl` and `timeout` are those of the programs that use them.
+/// The last result says which TTL outlasts a failover of Sentinel or Cluster.
 ///
 /// `test_locks` returns each server's failure. It runs last, because a write that hangs blocks the reads that would explain it.
 pub(crate) async fn diagnose(
@@ -48,7 +50,7 @@ pub(crate) async fn diagnose(
     prefix: Option<&str>,
     ttl: Option<Duration>,
     timeout: Option<Duration>,
-) -> Result<(Vec<Finding>, Vec<Option<BackendError>>)> {
+) -> Result<(Vec<Finding>, Vec<Option<BackendError>>, Option<String>)> {
     let client = handle.state()?.clone();
     let test_lock = probe::test_lock(&client, prefix, 0)?;
     ttl.map_or(Ok(()), |ttl| client.settings.check_max_ttl("ttl", ttl))?;
@@ -89,7 +91,9 @@ pub(crate) async fn diagnose(
         findings.extend(merge(own, noticed));
     }
     findings.sort_by_key(|finding| finding.check);
-    Ok((findings, failures))
+    // A quorum keeps its leases while one of its servers fails over.
+    let note = all[0].failure_timeout.filter(|_| all.len() == 1).map(FailureTimeout::note);
+    Ok((findings, failures, note))
 }
 
 async fn examine(

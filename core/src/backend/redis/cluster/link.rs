@@ -4,7 +4,6 @@ use super::redirects::is_slot_unavailable;
 use super::state::Inner;
 use super::table;
 use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, ok, unusable};
-use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::interface::Connection;
 use crate::backend::keys::Keys;
@@ -151,14 +150,10 @@ impl Connection for Cluster {
                 let unknown = Err("cannot list the cluster's primaries: allow CLUSTER SLOTS".to_owned());
                 findings.push(Finding::new(Check::Reachable, "other primaries", unknown));
             }
+            let failure_timeout = nodes.iter().filter_map(|node| node.failure_timeout).max();
             findings.extend(nodes.into_iter().flat_map(|node| node.findings));
-            Examination { findings, ..Examination::default() }
+            Examination { findings, failure_timeout, ..Examination::default() }
         })
-    }
-
-    fn failure_timeout(&self) -> BoxFuture<'static, Option<FailureTimeout>> {
-        let timeouts = join_all(self.0.nodes().iter().map(|node| node.server.failure_timeout()));
-        Box::pin(async { timeouts.await.into_iter().flatten().max() })
     }
 
     fn primaries(&self) -> Vec<String> {

@@ -3,11 +3,9 @@
 use super::connector::{Connected, Connection, Connector};
 use super::hosts::Hosts;
 use super::primary::Destination;
-use crate::backend::checks::Verdict;
 use crate::backend::redis::sentinel::{self, Sentinels};
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
-use std::time::Duration;
 
 /// Finds the server behind a URL and connects to it. It remembers the URL's hosts and sentinels between dials.
 pub(crate) struct Route {
@@ -60,15 +58,9 @@ impl Route {
     }
 
     /// See [`sentinel::examine`]. Returns `None` if the URL has no sentinels.
-    pub(crate) async fn examine_sentinels(&self) -> Option<(Verdict, Option<u32>)> {
+    pub(crate) async fn examine_sentinels(&self) -> Option<sentinel::Examined> {
         let Location::Sentinel { name, sentinels } = &self.address.location else { return None };
         Some(sentinel::examine(name, self.hosts.connectors(&self.connector, sentinels)).await)
-    }
-
-    /// See [`sentinel::down_after`]. Returns `None` if the URL has no sentinels.
-    pub(crate) async fn down_after(&self) -> Option<Duration> {
-        let Location::Sentinel { name, sentinels } = &self.address.location else { return None };
-        sentinel::down_after(name, self.hosts.connectors(&self.connector, sentinels)).await
     }
 
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.

@@ -24,15 +24,21 @@ const NOT_UNANIMOUS: Risk = Risk::new(
 
 type Answer = (Location, Result<Report, BackendError>);
 
-/// Judges the sentinels' answers. Also returns the most replicas that one of them knows.
-pub(crate) async fn examine(name: &str, in_url: &[Arc<Connector>]) -> (Verdict, Option<u32>) {
-    let answers = ask_all(name, in_url).await;
-    (judge(name, &answers), reports(&answers).filter_map(|report| report.replicas).max())
+pub(crate) struct Examined {
+    pub verdict: Verdict,
+    /// The most replicas that a sentinel knows.
+    pub replicas: Option<u32>,
+    /// The longest `down-after-milliseconds`, because a failover may need any sentinel to agree.
+    pub down_after: Option<Duration>,
 }
 
-/// Returns the longest `down-after-milliseconds` of the sentinels, because a failover may need any of them to agree.
-pub(crate) async fn down_after(name: &str, in_url: &[Arc<Connector>]) -> Option<Duration> {
-    reports(&ask_all(name, in_url).await).filter_map(|report| report.down_after).max()
+pub(crate) async fn examine(name: &str, in_url: &[Arc<Connector>]) -> Examined {
+    let answers = ask_all(name, in_url).await;
+    Examined {
+        verdict: judge(name, &answers),
+        replicas: reports(&answers).filter_map(|report| report.replicas).max(),
+        down_after: reports(&answers).filter_map(|report| report.down_after).max(),
+    }
 }
 
 /// Asks the sentinels `in_url`, and then those that they announce.

@@ -17,6 +17,6 @@ mod tally;
 
 pub(super) use blindness::check_replicas;
 pub(super) use discovery::Sentinels;
-pub(super) use examine::{down_after, examine};
+pub(super) use examine::{Examined, examine};
 pub(super) use roster::RESTORE_TIME;
 pub(super) use session::{detect_sentinel, not_a_data_server};

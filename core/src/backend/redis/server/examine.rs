@@ -2,6 +2,7 @@
 
 use super::state::Inner;
 use crate::backend::checks::{Examination, Facts, Finding, STEP_TIMEOUT, fifo, ok, read_clock, risk_if, step};
+use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::redis::checks;
 use crate::backend::redis::restart_guard::SAME_SERVER;
 use crate::backend::redis::{connection::PROBE, reply::text, script::Call};
@@ -13,6 +14,7 @@ use crate::runtime::sync::Locked;
 use futures_util::future::{FutureExt, OptionFuture, join_all};
 use redis::Value;
 use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
 use tokio::time::Instant;
 
 const IN_PROCESS: Risk =
@@ -45,7 +47,12 @@ impl Inner {
             },
             self.host(),
         );
-        let ((info, fsync, minimum), (sentinels, known_replicas)) = (settings, sentinels.unzip());
+        let (info, fsync, minimum, cluster) = settings;
+        let known_replicas = sentinels.as_ref().map_or(Some(0), |sentinels| sentinels.replicas);
+        let failure_timeout = match &sentinels {
+            Some(sentinels) => sentinels.down_after.map(FailureTimeout::Sentinel),
+            None => cluster.get("cluster-node-timeout").ok().map(Duration::from_millis).map(FailureTimeout::Cluster),
+        };
         if matches!(fifo, Ok((None, _))) && denied.as_ref().is_ok_and(|denied| denied.contains(&"PUBLISH")) {
             fifo = Err("cannot send a test message: PUBLISH is denied".to_owned());
         }
@@ -71,19 +78,20 @@ impl Inner {
             (Check::Connections, checks::connections(&info)),
             (Check::Clock, clock),
         ];
-        verdicts.extend(checks::replication(&info, &minimum, known_replicas.unwrap_or(Some(0)), protection));
+        verdicts.extend(checks::replication(&info, &minimum, known_replicas, protection));
         verdicts.extend(self.guard.examine());
         verdicts.extend(checks::look_alike(&info).map(|verdict| (Check::Version, verdict)));
-        verdicts.extend(sentinels.map(|verdict| (Check::Sentinels, verdict)));
+        verdicts.extend(sentinels.map(|sentinels| (Check::Sentinels, sentinels.verdict)));
         let is_cluster_node = info.get("cluster_enabled") == Ok(1_u8);
         if info.0.is_err_and(|cause| cause == SAME_SERVER) {
             verdicts.push((Check::Independence, risk_if(true, COUNTS_ONCE, "another URL leads to the same server")));
         }
-        Examination { findings: Finding::all(self.address(), verdicts), host, is_cluster_node, commit_wait: None }
+        let findings = Finding::all(self.address(), verdicts);
+        Examination { findings, host, is_cluster_node, commit_wait: None, failure_timeout }
     }
 
     /// Returns INFO, and the settings that only CONFIG has. That is often denied, so it is sent only if the settings matter.
-    async fn read_settings(&self) -> (Facts, Facts, Facts) {
+    async fn read_settings(&self) -> (Facts, Facts, Facts, Facts) {
         let read = async |call: Call| {
             let pair = |name: &Value, value: &Value| Some(format!("{}:{}\n", text(name)?, text(value)?));
             Facts(step(self.run(&call)).await.map_err(|error| error.cause).map(|reply| match &reply.value {
@@ -98,11 +106,12 @@ impl Inner {
             let reply = matters.then(|| read(Call::query("CONFIG", "GET").with(pattern)));
             OptionFuture::from(reply).map(|facts| facts.unwrap_or(Facts(Ok(String::new()))))
         };
-        let (fsync, minimum) = tokio::join!(
+        let (fsync, minimum, cluster) = tokio::join!(
             config(info.get("aof_enabled") == Ok(1), "*appendfsync*"),
             config(checks::needs_replicas(&info), "min-replicas-*"),
+            config(self.guard.is_cluster(), "cluster-node-timeout"),
         );
-        (info, fsync, minimum)
+        (info, fsync, minimum, cluster)
     }
 
     /// Tries the commands that only contended locks need, in forms that change nothing. Returns those that are denied.

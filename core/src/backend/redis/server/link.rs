@@ -2,7 +2,6 @@
 
 use super::state::Inner;
 use crate::backend::checks::Examination;
-use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::interface::Connection;
 use crate::backend::keys::Keys;
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
@@ -147,11 +146,6 @@ impl Connection for Server {
     fn examine(&self, test_lock: &Keys) -> BoxFuture<'static, Examination> {
         let (inner, queue) = (self.0.start().clone(), test_lock.queue().to_owned());
         Box::pin(async move { inner.examine(&queue).await })
-    }
-
-    fn failure_timeout(&self) -> BoxFuture<'static, Option<FailureTimeout>> {
-        let inner = self.0.clone();
-        Box::pin(async move { inner.failure_timeout().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {

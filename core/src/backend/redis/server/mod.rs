@@ -13,7 +13,6 @@
 mod delivery;
 mod demotion;
 mod examine;
-mod failure_timeout;
 mod link;
 mod ordering;
 mod reauth;
