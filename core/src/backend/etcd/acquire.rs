@@ -28,7 +28,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-/// A waiter checks the lock this often if nothing wakes it.
+/// The longest delay that a reply asks for. `wait_queue/position.rs` checks sooner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
 /// How long a new holder waits at least for the keep-alive of a reused lease after its write, before it moves to a new lease.

@@ -16,7 +16,7 @@ use crate::runtime::sync::Locked;
 use futures_util::future::{try_join, try_join_all};
 use std::time::Duration;
 
-/// A waiter checks the lock this often if nothing wakes it.
+/// The longest delay that a reply asks for. `wait_queue/position.rs` checks sooner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the first waiter checks whether the session of an expired holder has ended.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(250);
