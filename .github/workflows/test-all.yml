@@ -36,4 +36,6 @@ jobs:
         with: { node-version: 20 }
       - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
+      - if: contains(matrix.parts, 'operations') # The partitions run in user namespaces, which Ubuntu restricts.
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make test-parts PARTS='${{ matrix.parts }}'
