@@ -75,6 +75,8 @@ impl<M: Copy + Eq + Hash> Turn<'_, M> {
         };
         let timed_out = || BackendError::not_sent(BackendError::timed_out(limits.answer).cause);
         let answer = tokio::select! {
+            // If the answer has arrived by the end of the others' turns, it still counts.
+            biased;
             answer = handshake => answer?,
             mut state = others_are_done => {
                 state.timeouts.insert(member, Timeouts { answer: 2 * limits.answer, ..limits });
@@ -124,7 +126,6 @@ mod tests {
         let other = async {
             let _turn = turns.take('b').await;
             answer.send(()).unwrap();
-            tokio::task::yield_now().await;
         };
         assert!(tokio::join!(slow, other).0.is_err());
         assert!(timeouts(&turns, 'a').await.0 >= 2 * TURN);
