@@ -24,7 +24,7 @@ pub(crate) use pem::Pem;
 pub(crate) use role::Role;
 pub use settings::DEFAULT_MAX_TTL;
 pub(crate) use settings::{ClientSettings, LockSettings, check_duration};
-pub(crate) use text_file::{NOT_UTF8, read_text_lossy};
+pub(crate) use text_file::{NOT_UTF8, UNDECODED, read_text_lossy};
 pub use text_file::{read_pipes_once, read_text};
 
 /// The timeout of an acquire.

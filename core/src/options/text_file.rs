@@ -40,9 +40,13 @@ pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
     decode_text(&read_bytes(path.as_ref())?).map_err(|_| io::Error::new(io::ErrorKind::InvalidData, NOT_UTF8))
 }
 
-/// As [`read_text`], but what cannot be decoded becomes U+FFFD. This is for files whose comments may have any encoding.
+/// A noncharacter, because valid text can contain U+FFFD.
+pub(crate) const UNDECODED: char = '\u{ffff}';
+
+/// As [`read_text`], but what cannot be decoded becomes [`UNDECODED`]. This is for files whose comments may have any encoding.
 pub(crate) fn read_text_lossy(path: impl AsRef<Path>) -> io::Result<String> {
-    Ok(decode_text(&read_bytes(path.as_ref())?).unwrap_or_else(|lossy| lossy))
+    Ok(decode_text(&read_bytes(path.as_ref())?)
+        .unwrap_or_else(|lossy| lossy.replace(char::REPLACEMENT_CHARACTER, &UNDECODED.to_string())))
 }
 
 /// Returns the text, or as the error its lossy form.

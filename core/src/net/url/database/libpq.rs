@@ -3,9 +3,10 @@
 use super::parameters::{Parameter, Parameters};
 use crate::error::mask::masked;
 use crate::net::url::{TlsMode, common::Reason};
-use crate::options::{NOT_UTF8, read_text_lossy};
+use crate::options::{NOT_UTF8, UNDECODED, read_text_lossy};
 use crate::runtime::events;
 use crate::runtime::sys::UNIX_SOCKETS;
+use std::io::ErrorKind::PermissionDenied;
 use std::path::Path;
 
 /// Looks up an environment variable.
@@ -138,9 +139,12 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
     let system_file = env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
     let heading = format!("[{name}]");
     // Skipping a file that exists could select another definition of the service, and so lock in another database.
-    for file in
-        own_file.into_iter().chain([system_file]).filter(|file| Path::new(file).metadata().is_ok_and(|it| !it.is_dir()))
-    {
+    let may_exist = |file: &String| match Path::new(file).metadata() {
+        Ok(metadata) => !metadata.is_dir(),
+        // Like libpq, this skips a default file in a closed folder: after `sudo`, HOME can be another user's.
+        Err(error) => error.kind() == PermissionDenied && env("PGSERVICEFILE").as_ref() == Some(file),
+    };
+    for file in own_file.into_iter().chain([system_file]).filter(may_exist) {
         let unreadable = |cause: &dyn std::fmt::Display| {
             Reason::from(format!(
                 "uses the service {:?}, but {:?} cannot be read: {cause}",
@@ -149,7 +153,7 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
             ))
         };
         let text = read_text_lossy(&file).map_err(|error| unreadable(&error))?;
-        let mut lines = text.lines().map(str::trim).skip_while(|line| *line != heading);
+        let mut lines = text.lines().map(str::trim).skip_while(|line| !line.starts_with(&heading));
         if lines.next().is_some() {
             let section = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
             let mut parameters = Parameters::default();
@@ -174,7 +178,7 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
 }
 
 fn is_undecoded(text: &str) -> bool {
-    text.contains([char::REPLACEMENT_CHARACTER, '\0'])
+    text.contains([UNDECODED, '\0'])
 }
 
 /// Returns the password of the first matching line `host:port:database:user:password` in the password file.
