@@ -177,6 +177,10 @@ def test_without_info_no_setting_is_ok(start: Start, bed: Bed, url: str) -> None
     assert report.checks("unknown") == {"eviction", "persistence", "replication", "min-replicas", "connections"}, report
 
 
+def test_an_acl_may_allow_only_sections_of_info(start: Start, bed: Bed, url: str) -> None:
+    assert Report(start, *documented_user(bed, url, "-info", "+info|default")).status("eviction") == "ok"
+
+
 def test_a_proxy_without_push_messages_breaks_fifo_order(start: Start, bed: Bed) -> None:
     assert "RESP3" in Report(start, "--url", bed.ask("fake", 0)).risk("fifo")
 

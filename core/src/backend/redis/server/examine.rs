@@ -101,7 +101,11 @@ impl Inner {
             }))
         };
         // Garnet and Dragonfly have no section `default`.
-        let info = read(Call::bare_query("INFO")).await;
+        let mut info = read(Call::bare_query("INFO")).await;
+        // An ACL can allow single sections.
+        if info.0.as_ref().is_err_and(|cause| cause.contains("NOPERM")) {
+            info = read(Call::query("INFO", "default")).await;
+        }
         let config = |matters: bool, pattern: &'static str| {
             let reply = matters.then(|| read(Call::query("CONFIG", "GET").with(pattern)));
             OptionFuture::from(reply).map(|facts| facts.unwrap_or(Facts(Ok(String::new()))))
