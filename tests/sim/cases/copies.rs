@@ -82,6 +82,27 @@ fn a_handoff_to_a_finished_wait_is_released_immediately() {
 }
 
 #[test]
+fn a_wait_that_was_cancelled_in_an_outage_longer_than_its_ttl_delays_no_handoff() {
+    case(Single, async || {
+        let (client, (holder, held)) = (client().await, holder().await);
+        let cancelled = queue_up(&client).await;
+        let waiter = queue_up(&self::client().await).await;
+        client.partition(secs(40));
+        client.disconnect();
+        cancelled.cancel();
+        advance(secs(45)).await;
+        // The client releases another lock, and subscribes again.
+        release(&client.lock("b").acquire().await.unwrap()).await;
+        let other = holder.lock("b").acquire().await.unwrap();
+        client.lock("b").wait(ms(100)).acquire().await.unwrap_err();
+        release(&other).await;
+        assert_eq!(queue_length(), 2, "the rollback has arrived");
+        release(&held).await;
+        finish(takes(0..=10, waiter).await.unwrap()).await;
+    });
+}
+
+#[test]
 fn a_late_handoff_notification_does_not_end_a_lock_delay() {
     case(Single, async || {
         let (client, (_holder, held)) = (client().await, holder().await);

@@ -47,7 +47,8 @@ fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
                 Arc::new(Cluster::new(connector, setup.clone(), on_change))
             };
             let (recent_releases, repeating) = (Mutex::new(RecentReleases::new(count)), Mutex::default());
-            Redis { link, setup: setup.clone(), in_quorum, process, recent_releases, repeating }
+            let rollbacks = Mutex::new(RecentReleases::for_rollbacks(count));
+            Redis { link, setup: setup.clone(), in_quorum, process, recent_releases, rollbacks, repeating }
         }) as Arc<dyn Backend>
     };
     endpoints.into_iter().enumerate().map(create).collect()

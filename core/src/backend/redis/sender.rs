@@ -19,7 +19,9 @@ pub(super) struct Redis {
     pub in_quorum: bool,
     pub process: &'static Process,
     pub recent_releases: Mutex<RecentReleases>,
-    /// The task that repeats them after a restart or a failover.
+    /// The tokens that were rolled back. Their queue entries can outlast any TTL, and ordinary releases must not displace them.
+    pub rollbacks: Mutex<RecentReleases>,
+    /// The task that repeats the recent releases after a restart or a failover.
     pub repeating: Mutex<Option<Task<()>>>,
 }
 

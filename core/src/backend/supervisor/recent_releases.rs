@@ -17,6 +17,9 @@ use tokio::time::sleep;
 
 /// How many releases a client remembers, on all its servers together. This also limits the load that it causes after a failover.
 const MAX_RELEASES: usize = 8192;
+/// How many rollbacks a client remembers apart from those, and for how long.
+const MAX_ROLLBACKS: usize = 2048;
+pub(crate) const ROLLBACK_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The average room for a token and a key, in bytes.
 const BYTES_PER_RELEASE: usize = 128;
 /// How many releases are in flight together. The client's other calls wait behind them.
@@ -65,7 +68,16 @@ pub(crate) struct Released {
 impl RecentReleases {
     /// Creates the log for one of a client's `servers`.
     pub(crate) fn new(servers: usize) -> RecentReleases {
-        let capacity = (MAX_RELEASES / servers.next_power_of_two()).max(1);
+        RecentReleases::share_of(MAX_RELEASES, servers)
+    }
+
+    /// Creates a log for only the rollbacks on one of a client's `servers`.
+    pub(crate) fn for_rollbacks(servers: usize) -> RecentReleases {
+        RecentReleases::share_of(MAX_ROLLBACKS, servers)
+    }
+
+    fn share_of(total: usize, servers: usize) -> RecentReleases {
+        let capacity = (total / servers.next_power_of_two()).max(1);
         let (entries, bytes, index) = Default::default();
         RecentReleases { capacity, entries, bytes, index, forgotten: 0, forgotten_bytes: 0 }
     }
