@@ -45,9 +45,10 @@ def overlap_a_fork():
 
 def connect():
     import quorlock
+    client = quorlock.Client(sys.argv[1], server_timeout=5)
     # This runs just before quorlock's hook.
     os.register_at_fork(before=functools.partial(forks.append, 1))
-    return quorlock.Client(sys.argv[1], server_timeout=5)
+    return client
 
 def lose(name="a"):
     import quorlock
@@ -87,6 +88,24 @@ in_child(log_a_line)
 print(log_a_loss())
 """
     assert run(program) == ["0 unfinished", "logged"]
+
+
+def test_a_handler_can_need_a_mutex_that_the_fork_hook_of_a_later_import_takes() -> None:
+    program = """
+import quorlock, threading
+mutex = threading.Lock()
+os.register_at_fork(before=mutex.acquire, after_in_parent=mutex.release, after_in_child=mutex.release)
+def write():
+    overlap_a_fork()
+    with mutex:
+        pass
+log_to(write)
+client = connect()
+lose()
+until(lambda: started)
+in_child(lambda: len(started) - len(finished))
+"""
+    assert run(program) == ["0"]
 
 
 def test_a_fork_waits_for_one_event_of_a_backlog() -> None:

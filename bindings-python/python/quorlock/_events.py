@@ -31,6 +31,7 @@ class HasNative(Protocol):
 _logger = logging.getLogger("quorlock")
 _changing = threading.RLock()  # a signal handler or `__del__` may close a client on a thread that holds it
 _join: Callable[[float], object] | None = None
+_needs_fork_hooks = sys.platform != "win32"
 _clients: weakref.WeakSet[HasNative] = weakref.WeakSet()
 _retiring = threading.RLock()
 retired: dict[str, tuple[int, int]] = {}
@@ -80,12 +81,16 @@ def ensure_listening() -> None:
 
 def start() -> Mailbox:
     """The mailbox of this process, with a thread that empties it."""
-    global mailbox, _join
+    global mailbox, _join, _needs_fork_hooks
     _forks.check()
     with _changing:
         # A signal handler may have forked in the middle of this function, whose rest has then stored the parent's mailbox.
         if (current := mailbox) is not None and not current.inherited:
             return current
+        # The newest hook runs first. So this one is registered late, or it could wait for a handler that another library's hook has blocked.
+        if _needs_fork_hooks:
+            os.register_at_fork(before=begin_fork, after_in_parent=end_fork)
+            _needs_fork_hooks = False
         new = Mailbox()
         try:
             _join = _greenlets.start_thread(lambda: _run(new), "quorlock-events")
@@ -169,7 +174,5 @@ def _finish_drains() -> None:
 
 
 _forks.register(_forked)
-if sys.platform != "win32":
-    os.register_at_fork(before=begin_fork, after_in_parent=end_fork)
 atexit.register(_exit)
 atexit.register(_finish_drains)
