@@ -158,27 +158,17 @@ impl Connector {
         peer: &Peer,
     ) -> Attempt {
         let stream = tcp::connect_to(peer.address.ok_or_else(unknown_address)?).await?;
-        peer.note_connected();
+        peer.take_turn().await;
         let stream = self.process.reactor.sockets.tcp(stream).map_err(|error| tcp::connect_error(&error))?;
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
             let handshakes = async {
                 let stream = start_tls(&tls.connector().await, name, stream, peer.address).await?;
-                self.handshake_in_turn(greeting, login, stream, peer).await
+                self.handshake(greeting, login, stream).await
             };
-            return with_timeout(handshakes).await;
+            return with_timeout(peer.in_turn(handshakes)).await;
         }
-        with_timeout(self.handshake_in_turn(greeting, login, stream, peer)).await
-    }
-
-    async fn handshake_in_turn<S>(&self, greeting: Greeting, login: &Login, mut stream: S, peer: &Peer) -> Attempt
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        peer.until_login_allowed(&mut stream).await?;
-        let attempt = self.handshake(greeting, login, stream).await;
-        peer.note_answer();
-        attempt
+        with_timeout(peer.in_turn(self.handshake(greeting, login, stream))).await
     }
 
     async fn handshake<S>(&self, greeting: Greeting, login: &Login, stream: S) -> Attempt

@@ -1,23 +1,25 @@
-//! The server of one attempt to connect, and when it may get a login during a [race](super::race).
+//! The server of one attempt to connect, and when it gets a handshake during a [race](super::race).
 //!
-//! A server that has answered finishes its handshake before another gets a login. While a login is unanswered, the next server must first
-//! answer a PING, which needs no password. So servers that are all slow cost one login, and a refused password goes to no further address.
+//! Servers take turns, in the order in which they accept the connection. So slow servers cost one login, a refused password goes to no
+//! further address, and a short stall does not send some clients to another server than the rest.
 
-use super::connect_error::closed_by_server;
-use crate::error::backend::BackendError;
 use std::net::SocketAddr;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use std::pin::pin;
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::timeout;
 
-/// The longest reply to PING that is read. Redis's longest is the error of protected mode, with about 1,000 bytes.
-const MAX_PING_REPLY: usize = 4096;
+/// How long a silent server keeps the others waiting. The command allows 3 s for its first call.
+pub(super) const TURN: Duration = Duration::from_millis(1500);
 
 /// How far the attempt at one address has come.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Connecting,
     Connected,
-    LoginSent,
+    InTurn,
+    /// It has been silent for its turn, but can still win.
+    Overdue,
     Answered,
     Ended,
     /// It has ended with a refusal or an unproven server, which makes the later addresses unnecessary.
@@ -33,54 +35,37 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn note_connected(&self) {
-        self.advance(Stage::Connected);
-    }
-
-    pub(super) fn note_answer(&self) {
-        self.advance(Stage::Answered);
-    }
-
     fn advance(&self, to: Stage) {
         if let Some((own, stages)) = &self.race {
             stages.send_modify(|stages| stages[*own] = to.max(stages[*own]));
         }
     }
 
-    /// Waits until this server may get a login on `stream`.
-    pub(super) async fn until_login_allowed(
-        &self,
-        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    ) -> Result<(), BackendError> {
-        let Some((own, stages)) = &self.race else { return Ok(()) };
-        let until_free = async || {
-            let is_free = |stages: &Vec<Stage>| stages[*own] == Stage::Answered || !is_blocked(stages, *own);
-            drop(stages.subscribe().wait_for(is_free).await);
+    /// Waits until this server, which has accepted a connection, may get a handshake.
+    pub(super) async fn take_turn(&self) {
+        let Some((own, stages)) = &self.race else { return };
+        self.advance(Stage::Connected);
+        let is_free = |stages: &Vec<Stage>| stages[*own] > Stage::Connected || !is_blocked(stages, *own);
+        drop(stages.subscribe().wait_for(is_free).await);
+        self.advance(Stage::InTurn);
+    }
+
+    /// Runs `handshake`, and ends the turn if that takes too long.
+    pub(super) async fn in_turn<T>(&self, handshake: impl Future<Output = T>) -> T {
+        let mut handshake = pin!(handshake);
+        let result = match timeout(TURN, &mut handshake).await {
+            Ok(result) => result,
+            Err(_) => {
+                self.advance(Stage::Overdue);
+                handshake.await
+            }
         };
-        until_free().await;
-        if stages.borrow()[*own] != Stage::Answered && stages.borrow().contains(&Stage::LoginSent) {
-            ping(stream).await.ok_or_else(closed_by_server)?;
-            until_free().await;
-            self.note_answer();
-        }
-        self.advance(Stage::LoginSent);
-        Ok(())
+        self.advance(Stage::Answered);
+        result
     }
 }
 
 /// Whether the attempt at this position must wait for another, or is unnecessary.
 pub(super) fn is_blocked(stages: &[Stage], position: usize) -> bool {
-    stages.contains(&Stage::Answered) || stages[..position].contains(&Stage::Final)
-}
-
-/// Any reply counts, also NOAUTH.
-async fn ping(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<()> {
-    stream.write_all(b"*1\r\n$4\r\nPING\r\n").await.ok()?;
-    stream.flush().await.ok()?;
-    for _ in 0..MAX_PING_REPLY {
-        if stream.read_u8().await.ok()? == b'\n' {
-            return Some(());
-        }
-    }
-    None
+    stages.contains(&Stage::InTurn) || stages.contains(&Stage::Answered) || stages[..position].contains(&Stage::Final)
 }

@@ -1,6 +1,7 @@
 //! Chooses among the addresses of one host name. A frozen server accepts connections, so only a usable server wins the race.
 //!
-//! The next address is tried when the others have made no progress for [`ATTEMPT_DELAY`], as in RFC 8305.
+//! The next address is tried when the others have made no progress for [`ATTEMPT_DELAY`], as in RFC 8305, unless one has its
+//! [turn](super::peer).
 
 use super::connector::Connector;
 use super::peer::{Peer, Stage, is_blocked};

@@ -1,4 +1,5 @@
 use super::super::connector::HANDSHAKE_TIMEOUT;
+use super::super::peer::TURN;
 use super::super::test_servers::{Server, connector_for, once_resolved};
 use super::*;
 use crate::runtime::sync::Locked;
@@ -10,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 const PASSWORD: &str = "secret";
 const PROTECTED: [&str; 2] = ["--requirepass", PASSWORD];
-/// A round trip in which the race reaches two more addresses.
+/// A round trip that is longer than the delay between two addresses, and shorter than a turn.
 const DISTANT: Duration = Duration::from_millis(600);
 
 /// Returns a connector whose host name has these addresses.
@@ -85,13 +86,13 @@ async fn dial_sentinel(connector: &Connector) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn frozen_addresses_are_passed_over_before_their_handshakes_time_out() {
+async fn a_frozen_address_is_passed_over_before_its_handshake_times_out() {
     for (password, args) in [(None, &[][..]), (Some(PASSWORD), &PROTECTED[..])] {
-        let (first, second, replica, primary) = (frozen(), frozen(), Server::replica(args), Server::start(args));
+        let (first, replica, primary) = (frozen(), Server::replica(args), Server::start(args));
         let started = Instant::now();
-        let addresses = [first.0, replica.address, second.0, primary.address];
+        let addresses = [first.0, replica.address, primary.address];
         assert_eq!(dial(&name(password, &addresses)).await.unwrap(), primary.address);
-        assert!(started.elapsed() < HANDSHAKE_TIMEOUT);
+        assert!((TURN..HANDSHAKE_TIMEOUT).contains(&started.elapsed()));
         let started = Instant::now();
         assert_eq!(dial_sentinel(&name(password, &addresses)).await, replica.address);
         assert!(started.elapsed() < HANDSHAKE_TIMEOUT);
@@ -129,6 +130,17 @@ async fn distant_addresses_get_one_login_whether_or_not_it_is_refused() {
             let result = dial(&name(Some(password), &addresses)).await.map_err(|error| error.permanent);
             assert_eq!((result, logins.count()), (if password == PASSWORD { Ok(addresses[0]) } else { Err(true) }, 1));
         }
+    }
+}
+
+#[tokio::test]
+async fn a_near_primary_neither_overtakes_a_slow_one_nor_gets_a_login() {
+    let server = Server::start(&PROTECTED);
+    for password in [PASSWORD, "wrong"] {
+        let logins = Logins::default();
+        let addresses = [logins.proxy(&server, DISTANT).await, logins.proxy(&server, Duration::ZERO).await];
+        let result = dial(&name(Some(password), &addresses)).await.map_err(|error| error.permanent);
+        assert_eq!((result, logins.count()), (if password == PASSWORD { Ok(addresses[0]) } else { Err(true) }, 1));
     }
 }
 
