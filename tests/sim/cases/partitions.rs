@@ -81,6 +81,23 @@ fn one_low_count_of_the_replicas_does_not_end_their_check() {
     });
 }
 
+#[test]
+fn slow_sentinels_do_not_make_a_client_blind() {
+    for one_way in [350, 600] {
+        case(Sentinels, async || {
+            let client = running_client(ALL_HOSTS).await;
+            advance(secs(6)).await;
+            other_sentinels().into_iter().for_each(|sentinel| client.delay(sentinel, ms(one_way)));
+            advance(secs(5)).await;
+            server(1).stop(FOREVER);
+            for _ in 0..150 {
+                release(&acquire(&client, "a", NO_WAIT).await.unwrap()).await;
+                advance(ms(100)).await;
+            }
+        });
+    }
+}
+
 /// The other sentinels need seven messages to answer.
 #[test]
 fn a_new_client_with_one_stale_sentinel_finds_the_holder_on_the_new_primary() {

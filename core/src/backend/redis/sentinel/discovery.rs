@@ -19,6 +19,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A slow answer shortens the pause after it, so that answers are at most this far apart. A longer gap would make the client blind.
+const MAX_ANSWER_GAP: Duration = Duration::from_millis(1250);
 /// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
 const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
@@ -178,6 +180,9 @@ async fn connect_writable(connector: &Connector) -> Result<Connected, BackendErr
     if is_replica { Err(BackendError::not_sent("the server is a replica")) } else { Ok(connected) }
 }
 
+/// Returns its session, the answer, and how long that took.
+type Query = BoxFuture<'static, (Session, Result<Report, BackendError>, Duration)>;
+
 /// Polls every known sentinel, each at its own pace, so that a slow one delays no other.
 struct Watch {
     /// The primary's name.
@@ -185,7 +190,7 @@ struct Watch {
     roster: Arc<Mutex<Roster>>,
     /// The sentinels that have a query in `queries`.
     polled: Vec<Arc<Connector>>,
-    queries: FuturesUnordered<BoxFuture<'static, (Session, Result<Report, BackendError>)>>,
+    queries: FuturesUnordered<Query>,
     /// The primary, if the latest answers settle it.
     decision: Option<Location>,
 }
@@ -239,7 +244,7 @@ impl Watch {
                 self.schedule(Session::new(connector, &self.name), None);
             }
         }
-        let (session, answer) = self.queries.next().await?;
+        let (session, answer, took) = self.queries.next().await?;
         let mut roster = self.roster.locked();
         let has_answered = answer.is_ok();
         roster.record(&session.connector, answer);
@@ -248,7 +253,11 @@ impl Watch {
             roster.confirm();
         }
         if roster.connectors().any(|connector| Arc::ptr_eq(connector, &session.connector)) {
-            let delay = if roster.is_dormant(&session.connector) { DORMANT_POLL_INTERVAL } else { POLL_INTERVAL };
+            let delay = match roster.is_dormant(&session.connector) {
+                true => DORMANT_POLL_INTERVAL,
+                false if has_answered => POLL_INTERVAL.min(MAX_ANSWER_GAP.saturating_sub(took)),
+                false => POLL_INTERVAL,
+            };
             self.schedule(session, Some(delay));
         } else {
             self.polled.retain(|connector| !Arc::ptr_eq(connector, &session.connector));
@@ -261,8 +270,8 @@ impl Watch {
             if let Some(delay) = after {
                 sleep(delay).await;
             }
-            let answer = session.query().await;
-            (session, answer)
+            let (began, answer) = (Instant::now(), session.query().await);
+            (session, answer, began.elapsed())
         }));
     }
 }
