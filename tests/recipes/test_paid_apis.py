@@ -165,6 +165,32 @@ def test_a_tenant_without_a_budget_takes_no_tokens_from_the_others(workers, clie
     assert client.rate_limit("llm/tokens", 80_000, 86_400, burst=10_000).peek().remaining == 10_000
 
 
+def test_concurrent_calls_beyond_the_budget_take_no_tokens_from_the_others(workers, vendor, client):
+    vendor.replying.clear()
+    (worker,) = workers(1, ("80_000, 60", "80_000, 86_400"))
+    assert budget(client, "a").take(1_000_000 - 5_000)
+    order(worker, "a", tasks=10, estimate=4_000)
+    worker.expect("(a failed: LockBusyError.*){9}")
+    assert 6_000 <= client.rate_limit("llm/tokens", 80_000, 86_400, burst=10_000).peek().remaining < 7_000
+
+
+def test_a_refusal_without_a_cause_costs_the_tenant_nothing(workers, vendor, client):
+    """Anthropic's SDK raises its status errors like this."""
+    refusal = 'raise type("Refusal", (Exception,), {"status_code": 529})'
+    (worker,) = workers(1, ("reply = await sdk.chat.completions.create(**request)", refusal))
+    order(worker, "a", estimate=5_000)
+    worker.expect("a failed: Refusal")
+    assert spent(client, "a") == 0
+
+
+def test_a_failed_connection_after_the_reply_does_not_erase_its_cost(workers, vendor, client):
+    failure = 'raise type("ConnectError", (Exception,), {})'
+    (worker,) = workers(1, ("reply.usage.total_tokens", f"reply.usage.total_tokens; {failure}"))
+    order(worker, "a", estimate=5_000)
+    worker.expect("a failed: ConnectError")
+    assert spent(client, "a") == 100
+
+
 def test_a_call_that_is_cancelled_after_a_refusal_costs_the_tenant_nothing(workers, vendor, client):
     (worker,) = workers(1)
     vendor.closed_until = time.monotonic() + 100
