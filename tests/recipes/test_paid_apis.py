@@ -174,13 +174,14 @@ def test_concurrent_calls_beyond_the_budget_take_no_tokens_from_the_others(worke
     assert 6_000 <= client.rate_limit("llm/tokens", 80_000, 86_400, burst=10_000).peek().remaining < 7_000
 
 
-def test_a_refusal_without_a_cause_costs_the_tenant_nothing(workers, vendor, client):
-    """Anthropic's SDK raises its status errors like this."""
-    refusal = 'raise type("Refusal", (Exception,), {"status_code": 529})'
-    (worker,) = workers(1, ("reply = await sdk.chat.completions.create(**request)", refusal))
+@pytest.mark.parametrize("fields, cost", [('"response": type("Response", (), {"status_code": 529})', 0), ('"status_code": 422', 5_000)])
+def test_an_error_without_a_cause_is_a_refusal_only_if_it_has_a_response(fields, cost, workers, vendor, client):
+    """Anthropic's SDK raises the first kind, and FastAPI's HTTPException is of the second."""
+    failure = f'raise type("Failure", (Exception,), {{{fields}}})'
+    (worker,) = workers(1, ("reply = await sdk.chat.completions.create(**request)", failure))
     order(worker, "a", estimate=5_000)
-    worker.expect("a failed: Refusal")
-    assert spent(client, "a") == 0
+    worker.expect("a failed: Failure")
+    assert spent(client, "a") == cost
 
 
 def test_a_failed_connection_after_the_reply_does_not_erase_its_cost(workers, vendor, client):
