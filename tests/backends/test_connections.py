@@ -86,7 +86,7 @@ else:
         poll = select.poll()
         poll.register(each, select.POLLRDHUP)
         poll.poll()
-    print("the server has ended", len(sockets))
+    print(f"the server has ended {len(sockets)}")  # one write, because the parent prints too
     with other.lock("daemon") as lease:
         print("holding")
         while os.getppid() == parent:
