@@ -13,7 +13,7 @@ NODE_FAST := $(filter-out $(NODE_SLOW_OLDER) $(NODE_TIMING),$(subst bindings-nod
 test-node: lint-node test-node-fast test-node-timing test-node-slow ## run the Node.js tests and type checks
 
 test-node-fast: setup-redis setup-tls npm testbed bindings-node/node_modules/.made ## the part of test-node that is in `make test`
-	$(NODE_TESTS) $(NODE_FAST)
+	export CONCURRENT_SCENARIOS=4; $(NODE_TESTS) $(NODE_FAST)
 
 test-node-timing: setup-redis setup-tls npm testbed bindings-node/node_modules/.made ## the part of test-node that is in test-timing
 	$(NODE_TESTS) $(NODE_TIMING)

@@ -338,9 +338,13 @@ const files = readdirSync(folder).filter((name) => name.endsWith('.scenario')).s
 const notOnACluster = linesOf('not_on_a_cluster.txt').map((line) => `${line.split(' ')[0]}.scenario`)
 const onACluster = files.filter((file) => linesOf(file).includes('servers 1') && !notOnACluster.includes(file))
 
+// The scenarios mostly wait, so test-node-fast runs several at a time. Bun, Deno and emulators run this file too, one scenario at a time.
 function runAll() {
   test('there are scenarios', () => assert.ok(files.length > onACluster.length))
-  for (const file of files) test(file, () => run(file, new Testbed()))
+  const declareAll = (declare) => files.map((file) => declare(file, () => run(file, new Testbed())))
+  const concurrency = Number(process.env.CONCURRENT_SCENARIOS ?? 1)
+  if (concurrency > 1) test('scenarios', { concurrency }, (t) => Promise.all(declareAll(t.test.bind(t))))
+  else declareAll(test)
 }
 
 function runOnACluster() {
