@@ -28,12 +28,16 @@ fail() {
     exit 1
 }
 
+compile() {
+    # shellcheck disable=SC2086
+    gcc -std=c11 -g $strict "$tests/$1.c" -o "$work/$1" $flags -lm
+}
+
 # Compiles tests/NAME.c and runs it with the arguments.
 program() {
     name=$1
     shift
-    # shellcheck disable=SC2086
-    gcc -std=c11 -g $strict "$tests/$name.c" -o "$work/$name" $flags -lm
+    compile "$name"
     timeout --verbose 900 "$work/$name" "$@"
 }
 
@@ -247,7 +251,11 @@ small_stacks() {
     (LD_LIBRARY_PATH=$optimized && program guest)
 }
 conformance() { steps scenarios scenarios_on_backends; }
-scenarios() { program conformance tests/conformance/*.scenario; }
+# The scenarios mostly wait, so four processes share them.
+scenarios() {
+    compile conformance
+    printf '%s\n' tests/conformance/*.scenario | xargs -n 10 -P 4 timeout --verbose 900 "$work/conformance"
+}
 scenarios_on_backends() {
     not_there=$(cut -d' ' -f1 tests/conformance/not_on_a_cluster.txt)
     # shellcheck disable=SC2046
@@ -403,7 +411,7 @@ leaks() {
 
 steps() { for step in "$@"; do $step; done; }
 
-# Runs the first step beside the others: the scenarios take as long as all else, and mostly wait.
+# Runs the first step beside the others. Both halves mostly wait.
 beside() {
     $1 &
     first=$!
