@@ -20,6 +20,8 @@ UNIT_TESTS := cargo test --quiet --profile ci -p quorlock -p workspace-hack --li
 test-unit: setup-redis ## run the unit tests of the core, or those whose names contain CASE
 	$(UNIT_TESTS) $(CASE) $(REQUIRE_MATCH)
 
+# These tests mostly wait.
+test-rust-fast: TESTS_A_CORE := 4
 test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made ## the part of test-rust that is in `make test`
 	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
 	cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --doc
