@@ -5,6 +5,7 @@
 # The parts of `make test`. None may need git, Maven or a linter.
 # These compile the core, so they run before any test with real servers.
 CORE_PARTS := unit sim-cases sim-fast
+# These mostly wait, so three run at a time.
 FAST := rust-fast node-fast c-fast python-fast backends-fast cli-fast
 # The tests with an upper bound on real time run alone.
 TIMING := timing
@@ -37,7 +38,7 @@ CROSS := $(PACKAGING) $(PORTS)
 MATRIX := ALL_FAST ALL_CI SLOW INSTALLING COMPUTING HEAVY ALONE CROSS
 UNKNOWN_PARTS = $(filter-out $(ALL_PARTS),$(PARTS))
 lane = "$(filter $(PARTS),$(1))"
-two_lanes = $(call lane,$(1)) $(call lane,$(1))
+three_lanes = $(call lane,$(1)) $(call lane,$(1)) $(call lane,$(1))
 
 .PHONY: check
 check: setup-redis ## run a quick check of the core: lint, unit tests and the scripted cases
@@ -87,7 +88,7 @@ test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
 	@$(MAKE) test-build PROFILE=ci
 	@PREPARE=test-install tools/parts.sh \
 	  --background $(call lane,$(STATIC) $(COMPUTING)) $(call lane,$(CORE_PARTS)) \
-	  --then $(call two_lanes,$(FAST)) \
+	  --then $(call three_lanes,$(FAST)) \
 	  --then $(call lane,$(CI_TESTS)) \
 	  --then $(call lane,$(SLOW)) $(call lane,$(INSTALLING) $(SLOW)) --idle $(call lane,$(PACKAGING)) \
 	  --then $(call lane,$(HEAVY)) \
