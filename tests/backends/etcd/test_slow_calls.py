@@ -1,5 +1,6 @@
 """Calls that outlast their timeout."""
 
+import base64
 import contextlib
 import threading
 import time
@@ -88,7 +89,9 @@ def test_a_waiter_uses_the_late_result_of_its_call(server, member, client, conne
     holder = connect().acquire("job")
     waiter = pool.submit(client.acquire, "job", wait=40)
     eventually(lambda: server.waiting(KEY))
-    member.before[f"{KEY}/h".encode()] = lambda: eventually(lambda: member.connections > 1)
+    # Only the waiter's write has its own holder key. Its watch, which may not have begun yet, has the present holder's.
+    (entry,) = server.places(KEY, "w", "x")
+    member.before[base64.b64decode(entry["key"]).replace(b"/w", b"/h")] = lambda: eventually(lambda: member.connections > 1)
     holder.release()
     assert waiter.result().held
     assert member.connections > 1 and [it.failures for it in client.stats().servers] == [0]
