@@ -4,6 +4,7 @@
 # the slow half, and the fast half is everything else, so a new test runs in `make test` by default.
 TESTS_A_CORE := 2
 RUST_TESTS := cargo test --profile ci -p quorlock-tests --no-fail-fast
+# All tests share the one runtime of their process. With more threads, a test with hundreds of leases starves the others on a busy machine.
 THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 # Tests are selected only by module. A slow test is in a `mod slow`, and the sample for all server versions is in `mod every_version`.
 RUST_SLOW := slow::
@@ -20,8 +21,6 @@ UNIT_TESTS := cargo test --quiet --profile ci -p quorlock -p workspace-hack --li
 test-unit: setup-redis ## run the unit tests of the core, or those whose names contain CASE
 	$(UNIT_TESTS) $(CASE) $(REQUIRE_MATCH)
 
-# These tests mostly wait.
-test-rust-fast: TESTS_A_CORE := 4
 test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made ## the part of test-rust that is in `make test`
 	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
 	cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --doc
