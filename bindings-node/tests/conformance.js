@@ -341,10 +341,10 @@ const onACluster = files.filter((file) => linesOf(file).includes('servers 1') &&
 // The scenarios mostly wait, so test-node-fast runs several at a time. Bun, Deno and emulators run this file too, one scenario at a time.
 function runAll() {
   test('there are scenarios', () => assert.ok(files.length > onACluster.length))
-  const declareAll = (declare) => files.map((file) => declare(file, () => run(file, new Testbed())))
+  const declareAll = () => files.forEach((file) => test(file, () => run(file, new Testbed())))
   const concurrency = Number(process.env.CONCURRENT_SCENARIOS ?? 1)
-  if (concurrency > 1) test('scenarios', { concurrency }, (t) => Promise.all(declareAll(t.test.bind(t))))
-  else declareAll(test)
+  if (concurrency > 1) test.describe('scenarios', { concurrency }, declareAll)
+  else declareAll()
 }
 
 function runOnACluster() {
