@@ -3,16 +3,19 @@
 # A suite that is split has two targets: test-NAME-fast is in `make test`, and test-NAME-slow only in `make test-all`. NAME_SLOW selects
 # the slow half, and the fast half is everything else, so a new test runs in `make test` by default.
 TESTS_A_CORE := 2
-RUST_TESTS := cargo test --profile ci -p quorlock-tests --no-fail-fast
-# All tests share the one runtime of their process. With more threads, a test with hundreds of leases starves the others on a busy machine.
+# Under `make --jobs`, cargo would warn that it cannot connect to the job server.
+CARGO_TEST := env -u MAKEFLAGS -u MFLAGS cargo test --profile ci
+RUST_TESTS := $(CARGO_TEST) -p quorlock-tests --no-fail-fast
+# The tests of a process share one runtime, so a busy test delays the others. To run more tests at a time, add a process instead of threads.
 THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 # Tests are selected only by module. A slow test is in a `mod slow`, and the sample for all server versions is in `mod every_version`.
 RUST_SLOW := slow::
 RUST_TIMING := timing::
+RUST_SCENARIOS := conformance::
 VERSION_DEPENDENT := every_version:: conformance:: primitives::inspect:: primitives::break_lock:: observability:: redis::acl:: redis::cluster:: \
   redis::handshake:: redis::replicas:: redis::restarts:: redis::scripts:: redis::sentinel:: redis::server_errors:: lock::fencing::
 
-.PHONY: test-rust test-unit test-rust-timing test-rust-fast test-rust-slow test-model
+.PHONY: test-rust test-unit test-rust-timing test-rust-fast test-rust-scenarios test-rust-integration test-rust-slow test-model
 test-rust: test-unit test-rust-fast test-rust-timing test-rust-slow test-model ## run the Rust unit, conformance and integration tests, and the model checker
 
 # workspace-hack selects the dependencies that target/ci already has.
@@ -21,9 +24,17 @@ UNIT_TESTS := cargo test --quiet --profile ci -p quorlock -p workspace-hack --li
 test-unit: setup-redis ## run the unit tests of the core, or those whose names contain CASE
 	$(UNIT_TESTS) $(CASE) $(REQUIRE_MATCH)
 
-test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made ## the part of test-rust that is in `make test`
-	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
-	cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --doc
+RUST_FAST_NEEDS := setup-redis setup-tls setup-databases $(TARGET)/programs/.made
+test-rust-fast: $(RUST_FAST_NEEDS) ## the part of test-rust that is in `make test`
+	$(RUST_TESTS) --no-run
+	@$(MAKE) --jobs=2 --keep-going --output-sync test-rust-scenarios test-rust-integration
+
+test-rust-scenarios: $(RUST_FAST_NEEDS) ## the conformance scenarios of test-rust-fast
+	$(RUST_TESTS) -- $(THREADS) $(RUST_SCENARIOS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
+
+test-rust-integration: $(RUST_FAST_NEEDS) ## the rest of test-rust-fast
+	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SCENARIOS) $(RUST_SLOW) $(RUST_TIMING))
+	$(CARGO_TEST) -p quorlock -p quorlock-tests $(RING) --doc
 
 test-rust-timing: setup-redis ## the part of test-rust that is in test-timing
 	$(RUST_TESTS) -- $(THREADS) $(RUST_TIMING)

@@ -6,7 +6,7 @@
 # These compile the core, so they run before any test with real servers.
 CORE_PARTS := unit sim-cases sim-fast
 # These mostly wait, so three run at a time.
-FAST := rust-fast node-fast c-fast python-fast backends-fast cli-fast
+FAST := rust-fast python-fast backends-fast c-fast node-fast cli-fast
 # The tests with an upper bound on real time run alone.
 TIMING := timing
 

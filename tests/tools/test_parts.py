@@ -149,6 +149,19 @@ def test_a_case_filter_must_match_a_test(monkeypatch, target, matches):
     assert (run.returncode == 0) == (matches > 0)
 
 
+@pytest.mark.parametrize("failing", ["nothing", "[0-9] conformance::", "--skip conformance::"])
+def test_the_quick_rust_tests_run_in_two_processes_at_once_and_either_can_fail(cargo, failing):
+    cargo.write_text(f"""#!/bin/sh
+case "$*" in *conformance::*) ;; *) exit 0 ;; esac
+echo started >>"$0.ran"
+timeout 60 sh -c 'until [ $(wc -l <"$0") = 2 ]; do sleep 0.05; done' "$0.ran" && echo "both have started"
+! echo "$*" | grep -q -e '{failing}'
+""")
+    run = make("SETUP=true", "MAKE=make", "RUST_FAST_NEEDS=", "test-rust-fast")
+    assert run.stdout.count("both have started") == 2
+    assert (run.returncode == 0) == (failing == "nothing")
+
+
 def test_help_starts_with_the_everyday_targets():
     first = re.findall(r"^  make (\S+)", make("help").stdout.partition("\n\n")[0], re.M)
     assert len(first) == 16 and first[:4] == ["check", "test", "ci", "test-all"]
