@@ -29,7 +29,7 @@ pub use fake::fake_server;
 pub use lock_steps::LockStep;
 pub use monitor::{Monitor, RecordedCommand, Source};
 pub use port::{Port, closed_address};
-pub use process::{PipedProcess, Process, boot_time, die_with_parent, eventually, sigterm_receiver};
+pub use process::{PipedProcess, Process, boot_time, die_with_parent, eventually, eventually_after, sigterm_receiver};
 pub use proxy::Proxy;
 pub use resp::{Connection, Reply};
 pub use sentinels::Sentinels;

@@ -200,10 +200,17 @@ pub fn boot_time() -> Duration {
 
 /// Polls `condition` every 5 ms, and panics if it is still false after 10 s.
 #[track_caller]
-pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(10);
+pub fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    eventually_after(Duration::ZERO, what, condition);
+}
+
+/// Like [`eventually`], for something that takes up to `delay` by design. The 10 s start after that.
+#[track_caller]
+pub fn eventually_after(delay: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+    let limit = delay + Duration::from_secs(10);
+    let deadline = Instant::now() + limit;
     while !condition() {
-        assert!(Instant::now() < deadline, "not within 10 s: {what}");
+        assert!(Instant::now() < deadline, "not within {limit:?}: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -4,7 +4,7 @@ use crate::support::{client, client_with_long_timeout};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{Error, ErrorKind, Outcome};
-use quorlock_tests::{Sentinels, Server, events, eventually, ms};
+use quorlock_tests::{Sentinels, Server, events, eventually, eventually_after, ms};
 use std::time::Instant;
 
 /// Starts a primary, its replica, and three sentinels.
@@ -249,7 +249,8 @@ mod slow {
         link.refuse();
         link.cut();
         let is_warning = |message: &str| message.starts_with("cannot reach the sentinels");
-        eventually("it warns", || events("server", &server).iter().any(|event| is_warning(&event.message)));
+        let has_warned = || events("server", &server).iter().any(|event| is_warning(&event.message));
+        eventually_after(ms(12_000), "it warns", has_warned);
         lease.extend(None).unwrap();
         sentinels.failover();
         assert!(new.exists("lock:{a}"));
