@@ -288,6 +288,34 @@ def test_reuse_stops_behind_the_grpc_proxy(server: Etcd, connect: Connect, grpc_
     eventually(lambda: seconds_left(server, leases[-1]) < 0)
 
 
+@pytest.mark.parametrize("route", ["direct", "grpc-proxy"])
+def test_a_release_reports_the_loss_if_its_lease_is_already_gone(server, connect, grpc_proxy, route):
+    """The release of an adopted lock revokes its lease. The proxy passes "lease not found" on without its status code."""
+    client = connect(f"etcd://{server.hosts[0] if route == 'direct' else grpc_proxy(server)}", ttl=60)
+    lease = client.adopt(client.acquire("job").export())
+    server.ctl("lease", "revoke", lease_of(server))
+    with pytest.raises(quorlock.LockLostError):
+        lease.release()
+
+
+def test_an_acquire_behind_the_grpc_proxy_replaces_an_idle_lease_that_is_already_gone(server, connect, grpc_proxy):
+    client = connect(f"etcd://{grpc_proxy(server)}", ttl=60)
+    client.ping(30)
+    client.acquire("first").release()
+    for lease in server.ctl("lease", "list")["leases"]:
+        server.ctl("lease", "revoke", f"{lease['id']:x}")
+    assert client.try_acquire("job").release()
+
+
+def test_writers_behind_the_grpc_proxy_share_a_lease_that_already_exists(server, connect, grpc_proxy):
+    """The fence keys of one hour have the same lease, which each new name requests."""
+    client = connect(f"etcd://{grpc_proxy(server)}")
+    for name in ("first", "second"):
+        with client.rw_lock(name).write() as lease:
+            lease.confirm()
+    assert len({server.ctl("get", KEY.replace("job", name), "--prefix")["kvs"][0]["lease"] for name in ("first", "second")}) == 1
+
+
 @pytest.mark.parametrize("has_election", [False, True])
 def test_a_late_keep_alive_after_a_slow_write_counts_unless_the_leader_has_changed(has_election, start_server, connect, stack):
     """The write takes 6 s, and the client waits as long again for the keep-alive."""

@@ -10,7 +10,7 @@
 //! they are first or a new holder of that client has found room for them.
 
 use super::entries::{LockEntries, begin_fence_unread};
-use super::grpc::{Entry, NOT_FOUND, Txn, TxnResponse, range, single_key};
+use super::grpc::{Entry, Txn, TxnResponse, lacks_lease, range, single_key};
 use super::leases::Lease;
 use super::session::{Etcd, NEAREST_WAITERS, holder_value, is_reader, lease_id};
 use super::waiter_leases::RENEWAL_INTERVAL;
@@ -20,7 +20,6 @@ use crate::backend::database::{
 };
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy};
-use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -49,10 +48,6 @@ fn is_rw_lock(token: &str) -> bool {
 
 fn takes_permits(token: &str) -> bool {
     matches!(Mode::from_token(token), Some(Mode::Permits { .. }))
-}
-
-fn lacks_lease(error: &BackendError) -> bool {
-    error.code == NOT_FOUND || error.cause.contains("lease not found")
 }
 
 impl Etcd {

@@ -9,6 +9,7 @@ use super::messages::{
 use super::transport::{Transport, not_etcd};
 use super::watches::{Watch, Watches};
 use crate::backend::database::{Database, DbResult, Driver, Node};
+use crate::error::backend::BackendError;
 use crate::runtime::wait_group::WaitGroup;
 use crate::runtime::weak_map::WeakMap;
 use std::ops::Range;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-pub(super) const NOT_FOUND: &str = "5";
+const NOT_FOUND: &str = "5";
 const EXISTS: &str = "9";
 
 /// A half-open range of keys. An empty end means only the start key.
@@ -277,7 +278,7 @@ impl Grpc {
     /// Revokes a lease, which deletes its keys.
     pub(super) async fn revoke(&self, lease: u64) -> DbResult<()> {
         match self.transport.call::<Empty>("Lease/LeaseRevoke", LeaseRequest { id: lease }).await {
-            Err(error) if error.code != NOT_FOUND => Err(error),
+            Err(error) if !lacks_lease(&error) => Err(error),
             _ => Ok(()),
         }
     }
@@ -288,6 +289,11 @@ impl Grpc {
         let request = WatchCreateRequest { key, range_end, filters, watch_id: 0 };
         self.watches.create(&self.database, &self.transport, request).await
     }
+}
+
+/// The gRPC proxy passes this error on without its code.
+pub(super) fn lacks_lease(error: &BackendError) -> bool {
+    error.code == NOT_FOUND || error.cause.contains("lease not found")
 }
 
 fn seconds(signed: i64) -> Duration {
