@@ -45,13 +45,13 @@
 #include <stdint.h>
 
 /** The version of this header. quorlock_version() returns that of the library. */
-#define QUORLOCK_VERSION "0.1.3"
+#define QUORLOCK_VERSION "0.2.0"
 /** The major version, which increases with breaking changes. */
 #define QUORLOCK_VERSION_MAJOR 0
 /** The minor version. */
-#define QUORLOCK_VERSION_MINOR 1
+#define QUORLOCK_VERSION_MINOR 2
 /** The patch version. */
-#define QUORLOCK_VERSION_PATCH 3
+#define QUORLOCK_VERSION_PATCH 0
 
 
 /** Initializes a quorlock_lock_options with its defaults. */
