@@ -67,7 +67,7 @@ impl Atomic {
     /// # Errors
     /// As for [`Atomic::fenced_set`], and:
     /// - [`Refused`](crate::ErrorKind::Refused), with the outcome [unknown](Outcome::Unknown): the script failed
-    ///   partway. Its earlier writes are not rolled back.
+    ///   partway, or raised or returned an error of its own. Its earlier writes remain.
     pub async fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Result<Value> {
         self.run_script(keys, Some(fence), script, args).await
     }
