@@ -49,8 +49,8 @@ impl Observer for ClientObserver {
             Notification::Inquire { ticket } => Message::Inquire { ticket },
         };
         if let Some((keys, sender)) = waiter {
-            // A notification for another key means "check now": a name with and without `exact_keys` is two locks, whose waiters can meet
-            // in one queue, and this waiter has lost its entry.
+            // A notification for another key means "check now": 0.1.3 can move a waiter with `exact_keys` into the queue
+            // of the same name without that option, where it has now lost its entry.
             let is_ours = key.is_none_or(|key| key == keys.lock);
             let message = if is_ours { message } else { Message::CheckBy(client.clock.now()) };
             // This fails only if the wait is ending right now, and then the waiter rolls back anyway.

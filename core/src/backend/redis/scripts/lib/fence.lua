@@ -21,7 +21,7 @@ local function format_int(n)
 end
 
 -- The TTL of a fence key in ms: retention_ms (default 24 h) after the lock's expiry or the fence's own time, whichever is later. Only a
--- client that acquires for itself passes retention_ms. A waiter that gets a handoff may run a version that relies on the 24 h.
+-- client that acquires for itself passes retention_ms. In a handoff, the releaser cannot know the waiter's keep_fence.
 local function fence_ttl(fence, now, ttl_ms, retention_ms)
   if not retention_ms and fence == now and tonumber(ttl_ms) <= SHORT_TTL_MS then return SHORT_LOCK_FENCE_TTL_MS end
   return format_int(math.max(tonumber(ttl_ms), (fence - now) / 1000) + (retention_ms or FENCE_RETENTION_MS))
