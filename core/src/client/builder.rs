@@ -1,4 +1,4 @@
-//! [`ClientBuilder`]. New options of a client go here, because a new field in [`ClientOptions`] would break struct literals.
+//! [`ClientBuilder`], which sets a client's options one at a time.
 
 use super::{Client, IntoUrls};
 use crate::error::Result;
