@@ -75,7 +75,7 @@ impl System for Model {
 
     fn steps(&self, state: &State, emit: Steps<'_, Model>) {
         let add_step: AddStep<'_> = &mut |event, fault, apply| {
-            let mut step = Step { model: self, state: *state, legacy: false, violation: None };
+            let mut step = Step { model: self, state: *state, violation: None };
             apply(&mut step);
             step.state.canonicalize();
             emit(event, step.state, fault, step.violation);
@@ -193,7 +193,7 @@ impl Model {
                 step.release_or_cancel(i);
             });
         }
-        if left.cancels > 0 && client.phase == Phase::Waiting && !self.kinds[i].legacy {
+        if left.cancels > 0 && client.phase == Phase::Waiting {
             add_step(Event::Leave(i), true, &|step| {
                 step.state.left.cancels -= 1;
                 step.leave(i);
@@ -279,42 +279,29 @@ impl Step<'_> {
         client.granted = [next, 0];
         client.phase = Phase::Claiming;
         client.claimed_fence = fence;
-        // The message may be stale.
-        let current = client.taken > 0 && client.fence == fence;
-        if current && (self.model.kinds[i].permits().0 == 1 || !self.has(Rule::SeveralClaimed)) {
-            self.check_lease_start(i, fence);
-            self.client(i).started_early = true;
-        }
     }
 
     fn send_claim(&mut self, i: usize) {
         let reply = self.claim(i);
-        let Client { started_early, subscribed, claimed_fence, granted, .. } = self.state.clients[i];
+        let Client { subscribed, claimed_fence, granted, .. } = self.state.clients[i];
         match reply {
             // Messages that arrived before the reply are read first.
-            Ok(()) if !started_early && granted[0].max(granted[1]) > claimed_fence => {
+            Ok(()) if granted[0].max(granted[1]) > claimed_fence => {
                 self.client(i).claimed_fence = granted[0].max(granted[1]);
                 self.client(i).granted = [0, 0];
             }
             Ok(()) => {
-                if !started_early {
-                    self.check_lease_start(i, claimed_fence);
-                }
+                self.check_lease_start(i, claimed_fence);
                 self.become_holder(i);
             }
-            // A lease that has already started is lost. Its program may acquire again.
-            Err(0) => {
-                let client = self.client(i);
-                client.phase = if subscribed { Phase::Enqueuing } else { Phase::Subscribing };
-                (client.started_early, client.broken) = (false, false);
-            }
+            Err(0) => self.client(i).phase = if subscribed { Phase::Enqueuing } else { Phase::Subscribing },
             Err(larger) => self.client(i).claimed_fence = larger,
         }
     }
 
     fn become_holder(&mut self, i: usize) {
-        let Client { taken, broken, .. } = self.state.clients[i];
-        *self.client(i) = Client { phase: Phase::Holding, taken, broken, ..Client::default() };
+        let taken = self.state.clients[i].taken;
+        *self.client(i) = Client { phase: Phase::Holding, taken, ..Client::default() };
     }
 
     /// `extend.lua`, after a break: a writer's fence is not the largest any more.
@@ -328,7 +315,7 @@ impl Step<'_> {
     fn release_or_cancel(&mut self, i: usize) {
         let client = self.client(i);
         client.phase = Phase::Done;
-        (client.started_early, client.queued_throughout) = (false, false);
+        client.queued_throughout = false;
         self.release(i);
         self.finish(i);
     }
@@ -344,21 +331,16 @@ impl Step<'_> {
 
     fn reconnect(&mut self, i: usize) {
         self.state.left.disconnects -= 1;
-        let Client { phase, started_early, claimed_fence, queued, ticket, first_ticket, taken, fence, .. } =
-            self.state.clients[i];
-        let kept = Client { queued, ticket, first_ticket, taken, fence, ..Client::default() };
-        // A lease that has already started sends its claim again.
-        *self.client(i) = match started_early {
-            true => Client { phase, started_early, claimed_fence, ..kept },
-            false => Client { phase: Phase::Subscribing, ..kept },
-        };
+        let Client { queued, ticket, first_ticket, taken, .. } = self.state.clients[i];
+        let phase = Phase::Subscribing;
+        *self.client(i) = Client { phase, queued, ticket, first_ticket, taken, ..Client::default() };
     }
 
     /// Expires a client's permits on the server. The client's own deadline has passed by then.
     fn expire(&mut self, i: usize) {
         self.remove_holder(i);
         let client = self.client(i);
-        (client.started_early, client.queued_throughout) = (false, false);
+        client.queued_throughout = false;
         if client.phase == Phase::Holding {
             self.finish(i);
         }

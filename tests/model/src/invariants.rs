@@ -58,8 +58,8 @@ impl Step<'_> {
         }
     }
 
-    /// Checks the admission of client `i`, which gets its first permits (`new`) or the remaining ones.
-    pub fn check_admission(&mut self, i: usize, new: bool) {
+    /// Checks the admission of client `i`.
+    pub fn check_admission(&mut self, i: usize) {
         let (model, state) = (self.model, self.state);
         let kind = model.kinds[i];
         let limit = |i: usize| model.kinds[i].permits().1;
@@ -67,7 +67,7 @@ impl Step<'_> {
             true => model.kinds[j].permits().0,
             false => client.taken,
         };
-        self.expect(self.legacy || state.clients[i].taken == kind.permits().0, ALL_OR_NONE);
+        self.expect(state.clients[i].taken == kind.permits().0, ALL_OR_NONE);
         self.expect(model.fits(i, &state, have), if limit(i) > 0 { PERMIT_LIMIT } else { EXCLUSION });
         let first_ticket = state.clients[i].first_ticket;
         let overtakes = state.clients[..model.kinds.len()].iter().enumerate().any(|(j, other)| {
@@ -75,14 +75,14 @@ impl Step<'_> {
             j != i && other.queued_throughout && other.taken == 0 && is_earlier && limit(j) >= limit(i)
         });
         // Polling clients have no position in the queue.
-        self.expect(!(overtakes && new) || kind.polls, FIFO);
+        self.expect(!overtakes || kind.polls, FIFO);
     }
 
     /// Checks that every queued waiter either does not fit, or is blocked by an earlier one that does not.
     pub fn check_all_admitted(&mut self) {
         let (model, state) = (self.model, self.state);
-        // A polling writer blocks readers, and legacy scripts ignore larger limits.
-        if state.metadata.writer > 0 || model.kinds.iter().any(|kind| kind.legacy) {
+        // A polling writer blocks readers.
+        if state.metadata.writer > 0 {
             return;
         }
         let limit = |i: usize| model.kinds[i].permits().1;

@@ -49,16 +49,14 @@ pub struct Job {
     pub steps: Vec<Step>,
     /// The lock whose fence the job uses.
     pub fence_from: Lock,
-    /// An earlier version promises only exclusion.
-    legacy: bool,
     kind: char,
 }
 
 impl Job {
-    /// Parses `x` (exclusive), `s` (shared), `p` (a permit) or `l` (`client.lock`). The suffix `~` selects the earlier version.
+    /// Parses `x` (exclusive), `s` (shared), `p` (a permit) or `l` (`client.lock`).
     pub fn parse(word: &str) -> Job {
         use {Lock::*, Step::*};
-        let (kind, legacy) = (word.chars().next().expect("a kind"), word.ends_with('~'));
+        let kind = word.parse().expect("one letter");
         let join = [Acquire(Plain), Acquire(Read), ConfirmPlain, Release(Plain)];
         let mut steps = match kind {
             'x' => vec![Acquire(Plain), SkipWithoutReaders, Acquire(Write), Release(Write)],
@@ -67,8 +65,8 @@ impl Job {
             'l' => vec![Acquire(Plain)],
             _ => panic!("{word} is not a job"),
         };
-        steps.extend((!legacy && kind != 'l').then_some(ConfirmAll));
-        Job { steps, fence_from: if legacy && kind != 'x' { Read } else { Plain }, legacy, kind }
+        steps.extend((kind != 'l').then_some(ConfirmAll));
+        Job { steps, fence_from: Plain, kind }
     }
 
     fn needs(&self) -> &'static [Lock] {
@@ -166,9 +164,8 @@ impl Jobs {
     fn check_start(&self, state: &State, i: usize) -> Option<&'static str> {
         let job = &self.jobs[i];
         if !state.holds(i, job.needs()) {
-            return (!job.legacy).then_some(HOLDS_ITS_LOCKS);
+            return Some(HOLDS_ITS_LOCKS);
         }
-        let has_ordered_fence = |job: &Job| !job.legacy || job.kind == 'x';
         let mut started =
             self.jobs.iter().enumerate().filter(|(j, it)| *j != i && usize::from(state.next[*j]) >= it.steps.len());
         started.find_map(|(j, other)| {
@@ -177,7 +174,7 @@ impl Jobs {
                 return Some(EXCLUSION);
             }
             let ordered = if conflict { state.fence[j] < state.fence[i] } else { state.fence[j] != state.fence[i] };
-            (!ordered && has_ordered_fence(job) && has_ordered_fence(other)).then_some(FENCE_ORDER)
+            (!ordered).then_some(FENCE_ORDER)
         })
     }
 }

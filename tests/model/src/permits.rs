@@ -1,6 +1,6 @@
 //! Concurrent callers of a semaphore on etcd (`core/src/backend/etcd/acquire.rs`). The queue is left out, because it only refuses more.
 //!
-//! After its read, each caller may write on condition that no holder has appeared, as earlier versions always do, or tentatively.
+//! After its read, each caller may write on condition that no holder has appeared, or tentatively.
 
 use crate::engine::{Steps, System};
 use std::fmt::{Display, Formatter, Result};

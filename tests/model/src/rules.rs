@@ -33,14 +33,10 @@ pub enum Rule {
     LimitsRecorded,
     /// Readers that are blocked by a polling writer do not block that writer.
     PollerFirst,
-    /// A waiter that a legacy script admitted with one permit gets the others only if they are free.
-    TryCompletes,
     /// A waiter that rejoins the queue keeps its ticket.
     TicketKept,
     /// Each writer gets a larger fence.
     LargerFence,
     /// Every waiter rechecks on a timer, not only the first.
     AllRecheck,
-    /// A waiter claims multiple permits before its lease starts.
-    SeveralClaimed,
 }

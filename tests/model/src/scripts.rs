@@ -2,7 +2,7 @@
 
 use crate::invariants::NO_FALSE_BUSY;
 use crate::rules::Rule;
-use crate::state::{Client, Mode, Model, Phase, State};
+use crate::state::{Client, Mode, Model, State};
 
 /// One transition in progress: the state that it changes, and the first invariant that it violates.
 pub struct Step<'a> {
@@ -10,8 +10,6 @@ pub struct Step<'a> {
     pub model: &'a Model,
     /// The state that is being changed.
     pub state: State,
-    /// Whether the caller runs legacy scripts.
-    pub legacy: bool,
     /// The first invariant that was violated.
     pub violation: Option<&'static str>,
 }
@@ -95,17 +93,12 @@ impl Step<'_> {
     }
 
     fn add_holder(&mut self, i: usize) {
-        let (count, limit) = self.model.kinds[i].permits();
-        let count = match self.legacy {
-            true => 1,
-            false if self.has(Rule::AllOrNone) => count,
-            false => count.min(limit - self.holders()),
-        };
-        let had = self.state.clients[i].taken;
-        if had < count {
-            self.client(i).taken = count;
-            self.check_admission(i, had == 0);
+        if self.is_holder(i) {
+            return;
         }
+        let (count, limit) = self.model.kinds[i].permits();
+        self.client(i).taken = if self.has(Rule::AllOrNone) { count } else { count.min(limit - self.holders()) };
+        self.check_admission(i);
     }
 
     /// Removes a holder, and returns whether it was one.
@@ -113,14 +106,7 @@ impl Step<'_> {
         std::mem::take(&mut self.client(i).taken) > 0
     }
 
-    /// Whether a client holds the lock, and has or can get all its permits. A legacy script admits it with only one.
-    fn validate_grant(&mut self, i: usize) -> bool {
-        let (count, limit) = self.model.kinds[i].permits();
-        let taken = self.state.clients[i].taken;
-        if (1..count).contains(&taken) && self.holders() - taken + count > limit {
-            self.remove_holder(i);
-            self.client(i).queued_throughout = false;
-        }
+    fn is_holder(&self, i: usize) -> bool {
         self.state.clients[i].taken > 0
     }
 
@@ -151,7 +137,6 @@ impl Step<'_> {
         if self.state.clients[i].subscribed {
             self.add_holder(i);
             let client = self.client(i);
-            client.fence = fence;
             client.granted[usize::from(client.granted[0] > 0)] = fence;
         }
     }
@@ -160,8 +145,7 @@ impl Step<'_> {
     fn admit_past_head(&mut self, head: usize, newcomer: Option<usize>) -> bool {
         let mut largest_limit = self.limit(head);
         let known = self.limit(newcomer.unwrap_or(head));
-        if self.legacy
-            || !self.has(Rule::LargerLimitOvertakes)
+        if !self.has(Rule::LargerLimitOvertakes)
             || (known <= largest_limit && self.state.metadata.permits <= largest_limit)
         {
             return true;
@@ -199,9 +183,7 @@ impl Step<'_> {
             }
         }
         self.state.metadata.first = 0;
-        if !self.legacy {
-            self.state.metadata.permits = 0;
-        }
+        self.state.metadata.permits = 0;
         None
     }
 
@@ -214,9 +196,6 @@ impl Step<'_> {
 
     /// Records the largest limit among the waiters, if their limits differ.
     fn note_permits(&mut self, i: usize) {
-        if self.legacy {
-            return;
-        }
         let head = self.next(0).unwrap_or(i);
         let other = if head == i { self.next(self.state.clients[i].ticket) } else { Some(head) };
         let (limit, others) = (self.limit(i), self.limit(other.unwrap_or(i)));
@@ -233,13 +212,12 @@ impl Step<'_> {
     pub fn attempt(&mut self, i: usize, if_busy: IfBusy) -> Option<u8> {
         let kind = self.model.kinds[i];
         let writes = kind.mode == Mode::Write;
-        self.legacy = kind.legacy;
         let mut blocked = self.admit_waiters(Some(i)).is_some() && self.has(Rule::NewcomersQueue);
         blocked &= kind.mode != Mode::Read || self.has(Rule::ReadersQueue);
         if writes && if_busy == IfBusy::Poll && self.has(Rule::PollerFirst) {
             blocked &= self.holders() > 0;
         }
-        let mut mine = self.state.clients[i].taken > 0 && (!self.has(Rule::TryCompletes) || self.validate_grant(i));
+        let mut mine = self.is_holder(i);
         if !mine && (blocked || !self.has_room(i)) {
             if self.state.clients[i].ticket == 0 || (!self.has(Rule::TicketKept) && !self.state.clients[i].queued) {
                 let last = self.state.clients.iter().map(|client| client.ticket).max();
@@ -260,7 +238,7 @@ impl Step<'_> {
                     if self.next(0) == Some(i) {
                         self.admit_waiters(Some(i));
                     }
-                    mine = self.validate_grant(i);
+                    mine = self.is_holder(i);
                 }
             }
             if !mine {
@@ -280,8 +258,7 @@ impl Step<'_> {
 
     /// `claim.lua`: the error is the larger fence that the client must claim instead, or 0 if it has no grant.
     pub fn claim(&mut self, i: usize) -> Result<(), u8> {
-        self.legacy = self.model.kinds[i].legacy;
-        if !self.validate_grant(i) && self.has(Rule::ClaimChecks) {
+        if !self.is_holder(i) && self.has(Rule::ClaimChecks) {
             return Err(0);
         }
         if self.model.kinds[i].mode == Mode::Write && self.state.fence > self.state.clients[i].claimed_fence {
@@ -293,7 +270,6 @@ impl Step<'_> {
 
     /// `release.lua`
     pub fn release(&mut self, i: usize) {
-        self.legacy = self.model.kinds[i].legacy;
         let held = self.remove_holder(i);
         let queued = std::mem::take(&mut self.client(i).queued);
         if held || queued {
@@ -308,7 +284,7 @@ impl Step<'_> {
     pub fn outdate(&mut self) {
         for i in 0..self.model.kinds.len() {
             let client = self.client(i);
-            client.broken |= client.phase == Phase::Holding || client.started_early;
+            client.broken |= client.holds();
             client.queued_throughout &= client.taken == 0;
             if self.has(Rule::BreakFrees) {
                 self.remove_holder(i);

@@ -24,8 +24,6 @@ pub struct Kind {
     pub holds_forever: bool,
     /// It receives no messages, and polls instead.
     pub polls: bool,
-    /// It runs legacy scripts, which support neither multiple permits per client nor differing limits.
-    pub legacy: bool,
 }
 
 /// The mode in which a client requests the lock.
@@ -45,10 +43,10 @@ pub enum Mode {
 }
 
 impl Kind {
-    /// `r` reads, `w` writes, and `2/3` acquires two of three permits. A suffix `!` holds forever, `?` polls, and `~` runs legacy scripts.
+    /// `r` reads, `w` writes, and `2/3` acquires two of three permits. A suffix `!` holds forever, and `?` polls.
     fn parse(text: &str) -> Kind {
-        let [holds_forever, polls, legacy] = ['!', '?', '~'].map(|mark| text.ends_with(mark));
-        let mode = match text.trim_end_matches(['!', '?', '~']) {
+        let [holds_forever, polls] = ['!', '?'].map(|mark| text.ends_with(mark));
+        let mode = match text.trim_end_matches(['!', '?']) {
             "r" => Mode::Read,
             "w" => Mode::Write,
             permits => {
@@ -57,7 +55,7 @@ impl Kind {
                 Mode::Permits { count, limit }
             }
         };
-        Kind { mode, holds_forever, polls, legacy }
+        Kind { mode, holds_forever, polls }
     }
 
     /// Returns the number of permits that it acquires, and its limit.
@@ -127,8 +125,6 @@ pub struct Client {
     pub granted: [u8; 2],
     /// The fence that it claims.
     pub claimed_fence: u8,
-    /// Its lease started with the grant message, before the claim.
-    pub started_early: bool,
     /// A break has revoked its lease, but it has not noticed yet.
     pub broken: bool,
     /// Its ticket in the queue, once the server has assigned one.
@@ -141,8 +137,6 @@ pub struct Client {
     pub queued_throughout: bool,
     /// The number of permits that it holds on the server.
     pub taken: u8,
-    /// The fence of its last grant.
-    pub fence: u8,
 }
 
 impl Client {
@@ -153,7 +147,7 @@ impl Client {
 
     /// Whether its lease reports that it is held.
     pub fn holds(&self) -> bool {
-        self.phase == Phase::Holding || self.started_early
+        self.phase == Phase::Holding
     }
 }
 
@@ -203,9 +197,6 @@ impl State {
             if client.phase == Phase::Dead && !client.queued {
                 *client = Client { phase: Phase::Dead, taken: client.taken, ..Client::default() };
             }
-            if client.taken == 0 {
-                client.fence = 0;
-            }
             if client.phase != Phase::Claiming {
                 client.claimed_fence = 0;
             }
@@ -226,11 +217,11 @@ impl State {
         }
 
         let mut fences = 1 << self.fence | 1 << self.max_fence;
-        for Client { granted: [one, two], claimed_fence, fence, .. } in &self.clients {
-            fences |= 1 << one | 1 << two | 1 << claimed_fence | 1 << fence;
+        for Client { granted: [one, two], claimed_fence, .. } in &self.clients {
+            fences |= 1 << one | 1 << two | 1 << claimed_fence;
         }
-        for Client { granted: [one, two], claimed_fence, fence, .. } in &mut self.clients {
-            [one, two, claimed_fence, fence].into_iter().for_each(|number| *number = rank(*number, fences));
+        for Client { granted: [one, two], claimed_fence, .. } in &mut self.clients {
+            [one, two, claimed_fence].into_iter().for_each(|number| *number = rank(*number, fences));
         }
         self.fence = rank(self.fence, fences);
         self.max_fence = rank(self.max_fence, fences);

@@ -19,14 +19,9 @@ fn without(step: Step) -> impl Fn(&mut Job) {
 
 #[test]
 fn invariants_hold_through_breaks_and_losses() {
-    for (jobs, faults) in [("x x s", 2), ("x s p", 2), ("x p l", 2), ("p p p", 2), ("x p p p", 0)] {
-        assert_eq!(violated_invariant(jobs, faults, |_| {}), None, "{jobs}");
-    }
-}
-
-#[test]
-fn invariants_hold_next_to_the_earlier_version() {
-    for (jobs, faults) in [("x x~ s~", 2), ("x~ s p", 2), ("x p p~", 2), ("x x~ s s~", 1), ("x p p~ p~", 0)] {
+    for (jobs, faults) in
+        [("x x s", 2), ("x s p", 2), ("x p l", 2), ("x p p", 2), ("p p p", 2), ("x x s s", 1), ("x p p p", 0)]
+    {
         assert_eq!(violated_invariant(jobs, faults, |_| {}), None, "{jobs}");
     }
 }
@@ -45,7 +40,7 @@ fn shared_job_must_confirm_the_turnstile() {
 
 #[test]
 fn exclusive_job_must_wait_for_readers() {
-    assert_eq!(violated_invariant("x s~", 0, |job| drop(job.steps.drain(1..4))), Some(EXCLUSION));
+    assert_eq!(violated_invariant("x s", 0, |job| drop(job.steps.drain(1..4))), Some(EXCLUSION));
 }
 
 #[test]
@@ -56,6 +51,6 @@ fn fence_must_come_from_the_turnstile() {
 }
 
 #[test]
-fn permit_must_come_before_the_turnstile_as_in_the_earlier_version() {
-    assert_eq!(violated_invariant("p p~ p~", 0, |job| job.steps.swap(0, 1)), Some(LIVENESS));
+fn permit_must_come_before_the_turnstile() {
+    assert_eq!(violated_invariant("p p p", 0, |job| job.steps.swap(0, 1)), Some(LIVENESS));
 }

@@ -169,7 +169,7 @@ impl Walk<'_> {
             if message[0].text() == "pong" {
                 return;
             }
-            let mut parts = message[2].text().split([' ', ',']);
+            let mut parts = message[2].text().split(' ');
             if parts.next() == Some("granted") {
                 granted.push(parts.nth(1).unwrap().parse().unwrap());
             }

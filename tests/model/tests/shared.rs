@@ -87,8 +87,8 @@ fn mixed_limits_survive_a_break() {
 }
 
 #[test]
-fn semaphore_is_correct_with_legacy_clients() {
-    assert_holds("2/3 1/2~ 1/3 1/2~", Faults { crashes: 1, pauses: 1, ..NONE });
+fn two_limits_with_multiple_permits_survive_crashes_and_pauses() {
+    assert_holds("2/3 1/2 1/3 1/2", Faults { crashes: 1, pauses: 1, ..NONE });
 }
 
 /// A known limitation: the server detects a stall only in the first waiter, so a later one with a larger limit can block others.
@@ -181,11 +181,6 @@ fn polling_writer_must_not_wait_for_readers_that_it_blocks() {
 }
 
 #[test]
-fn partial_grant_of_a_legacy_client_must_be_rechecked() {
-    assert_violates(PERMIT_LIMIT, &[Rule::TryCompletes], "2/2 1/2~ 1/2~", NONE);
-}
-
-#[test]
 fn rejoining_waiter_must_keep_its_ticket() {
     assert_violates(FIFO, &[Rule::TicketKept], "w w w", Faults { slow: 1, ..NONE });
 }
@@ -198,9 +193,4 @@ fn each_writer_must_get_a_larger_fence() {
 #[test]
 fn every_waiter_must_recheck() {
     assert_violates(LIVENESS, &[Rule::AllRecheck], "w w w", Faults { crashes: 2, ..NONE });
-}
-
-#[test]
-fn multiple_permits_must_be_claimed_before_the_lease_starts() {
-    assert_violates(ALL_OR_NONE, &[Rule::SeveralClaimed], "2/2 1/2~ 1/2~", NONE);
 }
