@@ -1,6 +1,7 @@
 //! An exclusive lock on one server, whose clients have several waiters each (`core/src/lease/acquiring/line`, and `lib/handoff.lua`).
 //!
-//! The only notification is the grant, so all other progress depends on the lines' timers. There is no clock: a timer may fire at any time.
+//! The only notifications are the grant and the wake-up from `pass_over`, so all other progress depends on the lines' timers. There is no
+//! clock: a timer may fire at any time.
 
 use crate::engine::{Steps, System};
 use crate::invariants::FIFO;
@@ -10,6 +11,10 @@ use std::fmt::{Display, Formatter, Result};
 pub const ONE_HOLDER: &str = "at most one caller has a lease";
 /// However many waiters it has.
 pub const ONE_WINDOW: &str = "a stopped client costs one claim window";
+/// However many there are, and even if no other client waits.
+pub const FORGOTTEN_COST_ONE_WINDOW: &str = "the forgotten entries of a client cost one claim window in total";
+/// A timer does not count: the calling token keeps its entry, so its checks do not show that the others are missing.
+pub const PASSED_OVER_WAKES: &str = "a waiter that its own client has passed over has an entry or a pending wake-up";
 /// Otherwise each would find out only when it is the first.
 pub const LINE_REJOINS: &str = "once a line has found an entry missing, none of its callers sleeps without one";
 /// Otherwise an overloaded lock passes from one expiring waiter to the next, and nobody uses it.
@@ -29,12 +34,14 @@ pub enum Rule {
     RejoinTogether,
     /// All waiters of a client are removed when its handoff expires.
     PassOver,
+    /// That includes the client that runs the script, except for the calling token.
+    PassOverOwnClient,
+    /// The waiters that their own client removes are notified to check immediately.
+    WakeOwnWaiters,
     /// A claim deletes the record of its handoff.
     ClaimDeletesRecord,
     /// The record counts only if no later fence was issued.
     RecordHasFence,
-    /// A handoff to an earlier version is not recorded, because its claim would leave the record.
-    RecordOnlyIfDeleted,
     /// A waiter's last request claims the lock if it was handed to that waiter.
     LeaveClaims,
     /// A last request without a reply is followed by a release.
@@ -54,12 +61,13 @@ pub struct Faults {
     pub expiries: u8,
     /// The queue is deleted.
     pub queue_losses: u8,
+    /// A wait ends, but its entry stays. The client keeps running and stays subscribed, but no longer knows the token.
+    pub forgotten: u8,
 }
 
 /// The model's parameters.
 pub struct Lines {
-    /// One letter for each caller, which names its client: `a`, `b` or `c`. A client in upper case runs an earlier version, in which every
-    /// waiter checks, and which does not know the record of a handoff.
+    /// One letter for each caller, which names its client: `a`, `b` or `c`.
     pub callers: &'static str,
     /// The faults that may happen.
     pub faults: Faults,
@@ -78,6 +86,8 @@ enum Phase {
     /// It has stopped waiting for the reply to its last request.
     RollingBack,
     Holding,
+    /// Its wait has ended, and nobody claims or releases a handoff to it.
+    Forgotten,
     Done,
 }
 
@@ -90,8 +100,25 @@ struct Caller {
     has_timer: bool,
     /// It has not read the notification of a handoff.
     granted: bool,
-    /// A fault may have cost it its place.
+    /// It has not read a notification to check immediately.
+    woken: bool,
+    /// Its own client has removed its entry, and it has slept ever since.
+    passed_over: bool,
+    /// It may be overtaken, because its client has missed a handoff or the queue was deleted.
     excused: bool,
+    /// It was already forgotten when its client missed a handoff.
+    has_cost_a_window: bool,
+}
+
+impl Caller {
+    fn waits(&self) -> bool {
+        matches!(self.phase, Phase::Rejoining | Phase::Waiting | Phase::Claiming)
+    }
+
+    /// Returns the caller after it has stopped sleeping.
+    fn awake(self, phase: Phase) -> Caller {
+        Caller { phase, has_timer: false, woken: false, passed_over: false, ..self }
+    }
 }
 
 /// The whole state at one moment. Callers and clients are stored as their index plus 1, with 0 for none.
@@ -131,6 +158,8 @@ pub enum Event {
     Leave(usize),
     /// The same, but the reply comes too late.
     LeaveUnanswered(usize),
+    /// Its wait ends without a request.
+    Forget(usize),
     /// Its handoff or its lease expires.
     Expire(usize),
     /// A client stops.
@@ -150,11 +179,7 @@ struct Step<'a> {
 
 impl Lines {
     fn client(&self, caller: usize) -> usize {
-        usize::from(self.callers.as_bytes()[caller].to_ascii_lowercase() - b'a')
-    }
-
-    fn is_legacy(&self, caller: usize) -> bool {
-        self.callers.as_bytes()[caller].is_ascii_uppercase()
+        usize::from(self.callers.as_bytes()[caller] - b'a')
     }
 
     fn all(&self) -> std::ops::Range<usize> {
@@ -171,21 +196,22 @@ impl System for Lines {
     }
 
     fn has_waiter(&self, state: &State) -> bool {
-        let waits = |i: usize| matches!(state.callers[i].phase, Phase::Rejoining | Phase::Waiting | Phase::Claiming);
-        self.all().any(|i| waits(i) && !state.paused[self.client(i)])
+        self.all().any(|i| state.callers[i].waits() && !state.paused[self.client(i)])
     }
 
     fn steps(&self, state: &State, emit: Steps<'_, Self>) {
         let mut add = |event, is_fault| {
             let mut step = Step { model: self, state: *state, violation: None };
             step.apply(event);
+            step.check_sleepers();
             emit(event, step.state, is_fault, step.violation);
         };
         for i in self.all() {
             let (caller, is_paused) = (state.callers[i], state.paused[self.client(i)]);
             let is_holder = usize::from(state.holder) == i + 1;
-            if is_holder && (is_paused || (caller.phase == Phase::Holding && state.left.expiries > 0)) {
-                add(Event::Expire(i), !is_paused);
+            let is_abandoned = is_paused || caller.phase == Phase::Forgotten;
+            if is_holder && (is_abandoned || (caller.phase == Phase::Holding && state.left.expiries > 0)) {
+                add(Event::Expire(i), !is_abandoned);
             }
             if is_paused {
                 continue;
@@ -195,17 +221,20 @@ impl System for Lines {
             match caller.phase {
                 Phase::Idle | Phase::Rejoining if is_next(caller.phase) => add(Event::Acquire(i), false),
                 Phase::Waiting if caller.granted => add(Event::ReadGrant(i), false),
-                Phase::Waiting if caller.has_timer || self.is_legacy(i) => add(Event::Acquire(i), false),
+                Phase::Waiting if caller.has_timer || caller.woken => add(Event::Acquire(i), false),
                 Phase::Claiming => add(Event::Claim(i), false),
                 Phase::Holding | Phase::RollingBack => add(Event::Release(i), false),
                 _ => {}
             }
-            if state.left.timeouts > 0 && caller.phase == Phase::Waiting && !self.is_legacy(i) {
+            if state.left.timeouts > 0 && caller.phase == Phase::Waiting {
                 add(Event::Leave(i), true);
                 add(Event::LeaveUnanswered(i), true);
             }
-            if state.left.cancels > 0 && matches!(caller.phase, Phase::Rejoining | Phase::Waiting | Phase::Claiming) {
+            if state.left.cancels > 0 && caller.waits() {
                 add(Event::Release(i), true);
+            }
+            if state.left.forgotten > 0 && caller.waits() && (caller.queued || is_holder) {
+                add(Event::Forget(i), true);
             }
         }
         for client in (0..MAX_CLIENTS).filter(|client| self.all().any(|i| self.client(i) == *client)) {
@@ -232,8 +261,12 @@ impl Step<'_> {
         }
     }
 
+    fn check_sleepers(&mut self) {
+        let is_stranded = |it: &Caller| it.passed_over && it.phase == Phase::Waiting && !it.woken && !it.granted;
+        self.expect(!self.state.callers.iter().any(is_stranded), PASSED_OVER_WAKES);
+    }
+
     fn apply(&mut self, event: Event) {
-        let model = self.model;
         match event {
             Event::Acquire(i) => self.acquire(i),
             Event::ReadGrant(i) if self.has(Rule::ClaimFirst) => self.leave_line(i, Phase::Claiming),
@@ -255,12 +288,13 @@ impl Step<'_> {
                 let rolls_back = self.has(Rule::UnansweredLeaveRolledBack);
                 self.state.callers[i].phase = if rolls_back { Phase::RollingBack } else { Phase::Done };
             }
+            Event::Forget(i) => {
+                self.state.left.forgotten -= 1;
+                self.leave_line(i, Phase::Forgotten);
+            }
             Event::Expire(i) => self.expire(i),
             Event::Pause(client) => {
                 (self.state.paused[client], self.state.left.pauses) = (true, self.state.left.pauses - 1);
-                for (i, caller) in self.state.callers.iter_mut().enumerate().take(model.callers.len()) {
-                    caller.excused |= model.client(i) == client && caller.phase != Phase::Idle;
-                }
             }
             Event::Resume(client) => (self.state.paused[client], self.state.has_missed[client]) = (false, false),
             Event::LoseQueue => {
@@ -283,33 +317,44 @@ impl Step<'_> {
         line
     }
 
-    /// The first part of `acquire.lua`. Returns whether the caller has the lock.
+    /// The first part of `acquire.lua`. Returns whether the caller's lease has started.
     fn take(&mut self, i: usize) -> bool {
-        if self.state.holder == 0 && !self.model.is_legacy(i) {
+        if usize::from(self.state.holder) == i + 1 {
+            self.claim(i);
+            return true;
+        }
+        if self.state.holder != 0 {
+            return false;
+        }
+        // Without a queue, the fast path neither reads nor deletes the record.
+        if self.head().is_some() {
             self.pass_over_unclaimed(i);
         }
-        if self.state.holder == 0 && self.head().is_none_or(|head| head == i) {
-            self.grant(i);
+        if self.head().is_some_and(|head| head != i) {
+            return false;
         }
-        usize::from(self.state.holder) == i + 1
+        self.grant(i);
+        self.state.is_claimed = true;
+        self.start_lease(i);
+        true
     }
 
     /// `acquire.lua` as a waiter's last request.
     fn leave(&mut self, i: usize) {
         self.state.left.timeouts -= 1;
         if self.has(Rule::LeaveClaims) && self.take(i) {
-            return self.claim(i);
+            return;
         }
         self.release(i);
         if self.state.holder == 0 {
-            self.hand_over(i);
+            self.hand_over();
         }
     }
 
     /// `acquire.lua`, and the line's reaction to its reply.
     fn acquire(&mut self, i: usize) {
         if self.take(i) {
-            return self.claim(i);
+            return;
         }
         let was_queued = self.state.callers[i].queued;
         let last = self.state.callers.iter().map(|it| it.ticket).max().unwrap_or_default();
@@ -317,27 +362,41 @@ impl Step<'_> {
         let is_news = caller.phase == Phase::Waiting && !was_queued;
         (caller.ticket, caller.queued) = (if caller.ticket == 0 { last + 1 } else { caller.ticket }, true);
         if self.state.holder == 0 {
-            self.hand_over(i);
+            self.hand_over();
         }
-        if is_news && !self.model.is_legacy(i) {
+        if is_news {
             for j in self.line(i).into_iter().filter(|j| *j != i) {
                 if self.has(Rule::RejoinTogether) {
-                    self.state.callers[j] =
-                        Caller { phase: Phase::Rejoining, has_timer: false, ..self.state.callers[j] };
+                    self.state.callers[j] = self.state.callers[j].awake(Phase::Rejoining);
                 }
                 let Caller { phase, queued, granted, .. } = self.state.callers[j];
                 self.expect(phase != Phase::Waiting || queued || granted, LINE_REJOINS);
             }
         }
-        self.state.callers[i].phase = Phase::Waiting;
+        self.state.callers[i] = self.state.callers[i].awake(Phase::Waiting);
         self.state.callers[i].has_timer = self.line(i)[0] == i;
     }
 
     fn pass_over_unclaimed(&mut self, caller: usize) {
         let Some(client) = usize::from(std::mem::take(&mut self.state.record)).checked_sub(1) else { return };
         let is_current = std::mem::take(&mut self.state.record_is_current) || !self.has(Rule::RecordHasFence);
-        if is_current && client != self.model.client(caller) && self.has(Rule::PassOver) {
-            self.model.all().for_each(|i| self.state.callers[i].queued &= self.model.client(i) != client);
+        if is_current && self.has(Rule::PassOver) {
+            self.pass_over(client, caller);
+        }
+    }
+
+    fn pass_over(&mut self, client: usize, caller: usize) {
+        let (model, wakes) = (self.model, self.has(Rule::WakeOwnWaiters));
+        let is_own = client == model.client(caller);
+        if is_own && !self.has(Rule::PassOverOwnClient) {
+            return;
+        }
+        for i in model.all().filter(|i| *i != caller && model.client(*i) == client) {
+            let waiter = &mut self.state.callers[i];
+            // Only a sleeping caller reacts to the notification.
+            if std::mem::take(&mut waiter.queued) && is_own && waiter.phase == Phase::Waiting {
+                (waiter.passed_over, waiter.woken) = (true, wakes);
+            }
         }
     }
 
@@ -356,27 +415,23 @@ impl Step<'_> {
         self.state.callers[i].queued = false;
     }
 
-    fn hand_over(&mut self, caller: usize) {
+    fn hand_over(&mut self) {
         let Some(head) = self.head() else { return };
         self.grant(head);
         self.state.callers[head].granted = true;
-        if !self.model.is_legacy(caller) && (!self.model.is_legacy(head) || !self.has(Rule::RecordOnlyIfDeleted)) {
-            (self.state.record, self.state.record_is_current) = (self.model.client(head) as u8 + 1, true);
-        }
+        (self.state.record, self.state.record_is_current) = (self.model.client(head) as u8 + 1, true);
     }
 
     fn claim(&mut self, i: usize) {
         self.state.is_claimed = true;
         if self.has(Rule::ClaimDeletesRecord) {
-            self.delete_record(i);
+            self.delete_record();
         }
         self.start_lease(i);
     }
 
-    fn delete_record(&mut self, caller: usize) {
-        if !self.model.is_legacy(caller) {
-            (self.state.record, self.state.record_is_current) = (0, false);
-        }
+    fn delete_record(&mut self) {
+        (self.state.record, self.state.record_is_current) = (0, false);
     }
 
     fn start_lease(&mut self, i: usize) {
@@ -386,7 +441,7 @@ impl Step<'_> {
 
     fn leave_line(&mut self, i: usize, phase: Phase) {
         let had_timer = self.state.callers[i].has_timer;
-        self.state.callers[i] = Caller { phase, has_timer: false, granted: false, ..self.state.callers[i] };
+        self.state.callers[i] = Caller { granted: false, ..self.state.callers[i].awake(phase) };
         if let Some(&next) = self.line(i).first().filter(|_| had_timer && self.has(Rule::TimerPassedOn)) {
             self.state.callers[next].has_timer = true;
         }
@@ -398,22 +453,31 @@ impl Step<'_> {
         self.state.callers[i].queued = false;
         if usize::from(self.state.holder) == i + 1 {
             self.state.holder = 0;
-            self.delete_record(i);
-            self.hand_over(i);
+            self.delete_record();
+            self.hand_over();
         }
     }
 
     fn expire(&mut self, i: usize) {
-        let client = self.model.client(i);
         self.state.holder = 0;
-        self.state.left.expiries -= u8::from(!self.state.paused[client]);
         if self.state.callers[i].phase == Phase::Holding {
+            self.state.left.expiries -= u8::from(!self.state.paused[self.model.client(i)]);
             self.state.callers[i].phase = Phase::Done;
         } else if !self.state.is_claimed {
-            // An earlier version passes over nobody.
-            let has_legacy = self.model.all().any(|j| self.model.is_legacy(j));
-            let has_missed = std::mem::replace(&mut self.state.has_missed[client], true);
-            self.expect(!has_missed || has_legacy, ONE_WINDOW);
+            self.miss_handoff(i);
+        }
+    }
+
+    /// Accounts for the claim window that the handoff to `i` has wasted.
+    fn miss_handoff(&mut self, i: usize) {
+        let (model, client) = (self.model, self.model.client(i));
+        self.expect(!self.state.has_missed[client], ONE_WINDOW);
+        self.expect(!self.state.callers[i].has_cost_a_window, FORGOTTEN_COST_ONE_WINDOW);
+        self.state.has_missed[client] = self.state.paused[client];
+        for j in model.all().filter(|j| model.client(*j) == client) {
+            let caller = &mut self.state.callers[j];
+            caller.excused |= caller.waits();
+            caller.has_cost_a_window = caller.phase == Phase::Forgotten;
         }
     }
 }

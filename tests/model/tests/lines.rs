@@ -2,9 +2,12 @@
 
 use quorlock_model::engine::{Report, search};
 use quorlock_model::invariants::{FIFO, LIVENESS};
-use quorlock_model::lines::{Faults, LINE_REJOINS, Lines, NO_WASTED_HANDOFF, ONE_HOLDER, ONE_WINDOW, Rule};
+use quorlock_model::lines::{
+    FORGOTTEN_COST_ONE_WINDOW, Faults, LINE_REJOINS, Lines, NO_WASTED_HANDOFF, ONE_HOLDER, ONE_WINDOW,
+    PASSED_OVER_WAKES, Rule,
+};
 
-const NONE: Faults = Faults { pauses: 0, cancels: 0, timeouts: 0, expiries: 0, queue_losses: 0 };
+const NONE: Faults = Faults { pauses: 0, cancels: 0, timeouts: 0, expiries: 0, queue_losses: 0, forgotten: 0 };
 const PAUSE: Faults = Faults { pauses: 1, ..NONE };
 const TIMEOUT: Faults = Faults { timeouts: 1, ..NONE };
 const EXPIRY: Faults = Faults { expiries: 1, ..NONE };
@@ -28,13 +31,25 @@ fn lines_survive_two_pauses() {
 }
 
 #[test]
-fn lines_share_a_queue_with_an_earlier_version() {
-    assert_eq!(violated("AAbbc", Faults { pauses: 1, expiries: 1, ..NONE }, None), None);
+fn three_clients_survive_a_pause_and_an_expiry() {
+    assert_eq!(violated("aabbc", Faults { pauses: 1, expiries: 1, ..NONE }, None), None);
 }
 
 #[test]
-fn a_handoff_to_an_earlier_version_must_not_be_recorded() {
-    assert_eq!(violated("AAbb", EXPIRY, Some(Rule::RecordOnlyIfDeleted)), Some(FIFO));
+fn a_client_alone_survives_its_forgotten_entries() {
+    assert_eq!(violated("aaaaa", Faults { forgotten: 3, cancels: 1, timeouts: 1, ..PAUSE }, None), None);
+}
+
+#[test]
+fn forgotten_entries_cost_other_clients_no_position() {
+    assert_eq!(violated("aaaab", Faults { forgotten: 2, ..PAUSE }, None), None);
+    assert_eq!(violated("aaabb", Faults { forgotten: 3, ..EXPIRY }, None), None);
+}
+
+#[test]
+fn lines_survive_forgotten_entries_beside_other_faults() {
+    let faults = Faults { pauses: 1, cancels: 1, timeouts: 1, expiries: 1, queue_losses: 1, forgotten: 2 };
+    assert_eq!(violated("aaab", faults, None), None);
 }
 
 #[test]
@@ -58,19 +73,32 @@ fn a_client_that_misses_a_handoff_must_be_passed_over() {
 }
 
 #[test]
+fn a_client_must_pass_over_its_own_entries() {
+    let faults = Faults { forgotten: 2, ..NONE };
+    assert_eq!(violated("aaaa", faults, Some(Rule::PassOverOwnClient)), Some(FORGOTTEN_COST_ONE_WINDOW));
+}
+
+#[test]
+fn a_client_must_wake_its_own_waiters_that_it_passes_over() {
+    let faults = Faults { forgotten: 1, ..NONE };
+    assert_eq!(violated("aaaa", faults, Some(Rule::WakeOwnWaiters)), Some(PASSED_OVER_WAKES));
+}
+
+#[test]
 fn a_claim_must_delete_the_record() {
     assert_eq!(violated("aabb", EXPIRY, Some(Rule::ClaimDeletesRecord)), Some(FIFO));
 }
 
+/// An acquire that finds no queue leaves the record of a missed handoff. That record must not count when the new lease expires.
 #[test]
 fn the_record_must_name_its_fence() {
-    assert_eq!(violated("Abbcc", Faults { expiries: 1, ..PAUSE }, Some(Rule::RecordHasFence)), Some(FIFO));
+    assert_eq!(violated("aabb", Faults { expiries: 1, ..PAUSE }, Some(Rule::RecordHasFence)), Some(FIFO));
 }
 
 #[test]
-fn lines_survive_timeouts_beside_other_faults_and_an_earlier_version() {
+fn lines_survive_timeouts_beside_other_faults() {
     assert_eq!(violated("aabb", Faults { timeouts: 2, expiries: 1, queue_losses: 1, ..PAUSE }, None), None);
-    assert_eq!(violated("Abbc", Faults { timeouts: 2, ..PAUSE }, None), None);
+    assert_eq!(violated("abbc", Faults { timeouts: 2, ..PAUSE }, None), None);
 }
 
 #[test]
