@@ -255,11 +255,9 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
     for flags in flags {
         let mut new_urls = Vec::new();
         for text in &flags.url {
+            let listed = parse("--url", Some(text.clone()), urls_in)?.filter(|urls| !urls.is_empty());
             // Skipping it would shrink the quorum on this machine only.
-            if without_comments(text).is_empty() {
-                return Err(usage(format_args!("--url = {}: must not be empty", quoted(text))));
-            }
-            new_urls.extend(split_urls(&without_comments(text)));
+            new_urls.extend(listed.ok_or_else(|| usage(format_args!("--url = {}: must not be empty", quoted(text))))?);
         }
         for path in &flags.url_file {
             new_urls.extend(read_urls("--url-file", clean(path))?);
@@ -272,7 +270,7 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
         return Ok(urls);
     }
     match (variable("QUORLOCK_URL")?, variable("QUORLOCK_URL_FILE")?) {
-        (Some(text), None) => Ok(split_urls(&without_comments(&text))),
+        (Some(text), None) => Ok(parse("QUORLOCK_URL", Some(text), urls_in)?.unwrap_or_default()),
         (None, Some(path)) => read_urls("QUORLOCK_URL_FILE", &path),
         (Some(_), Some(_)) => Err(usage("both QUORLOCK_URL and QUORLOCK_URL_FILE are set: unset one of them")),
         // There is no default, because cron lacks the login shell's variables and each machine would lock on its own localhost.
@@ -284,32 +282,26 @@ fn read_urls(setting: &str, path: &str) -> Result<Vec<String>, Failure> {
     let invalid = |reason: &dyn Display| usage(format_args!("{setting} = {}: {reason}", quoted(path)));
     let text =
         quorlock::bridge::read_text(path).map_err(|error| invalid(&format_args!("cannot read the file: {error}")))?;
-    let urls: Vec<_> = text.lines().flat_map(|line| split_urls(&without_comments(line))).collect();
+    let urls = text.lines().map(urls_in).collect::<Result<Vec<_>, _>>().map_err(|rule| invalid(&rule))?.concat();
     if urls.is_empty() { Err(invalid(&"the file contains no URL")) } else { Ok(urls) }
 }
 
-/// Cleans a list of URLs and removes the comment from each line. A URL in a comment must not join the quorum.
-fn without_comments(text: &str) -> String {
-    let lines = text.lines().map(|line| {
-        let starts_comment = |at: &usize| {
-            let (before, after) = (&line[..*at], &line[at + 1..]);
-            let word = after.split(is_separator).next().unwrap_or_default();
-            let rest = &after[word.len()..];
-            let next_word = rest.split(is_separator).find(|word| !word.is_empty());
-            let is_prose = match next_word {
-                // In `redis://a#one redis://b#two`, both have a fragment. Dropping the second would shrink the quorum.
-                Some(next) if has_scheme(next) && next.contains('#') && !word.is_empty() => false,
-                Some(next) if !has_scheme(next) && !next.contains('@') => true,
-                _ => rest.starts_with(char::is_whitespace),
-            };
-            // Directly after a URL's text, it may also be part of a password, or a fragment.
-            let is_in_url =
-                word.contains('@') || before.contains("password=") || word.starts_with("insecure") || !is_prose;
-            clean(before).is_empty() || before.ends_with(is_separator) || !is_in_url
-        };
-        line.match_indices('#').map(|(at, _)| at).find(starts_comment).map_or(line, |at| &line[..at])
-    });
-    clean(&lines.collect::<Vec<_>>().join("\n")).to_owned()
+/// Splits a list of URLs, without its comments. A comment starts a line, or follows a space or a comma.
+fn urls_in(text: &str) -> Result<Vec<String>, &'static str> {
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        let starts_comment = |at: &usize| clean(&line[..*at]).is_empty() || line[..*at].ends_with(is_separator);
+        let line = &line[..line.match_indices('#').map(|(at, _)| at).find(starts_comment).unwrap_or(line.len())];
+        // As a comment, it could shrink the quorum. As part of the URL, it could add a server that was commented out.
+        let after = line.trim_end_matches(is_separator).split_once('#').map_or("", |(_, after)| after);
+        if has_scheme(line) && (has_scheme(after) || after.contains(char::is_whitespace)) {
+            return Err(
+                "text follows a # that is directly after a URL: put a space before a comment, or one URL on each line",
+            );
+        }
+        lines.push(line);
+    }
+    Ok(split_urls(clean(&lines.join("\n"))))
 }
 
 fn has_scheme(word: &str) -> bool {

@@ -114,7 +114,7 @@ def test_an_invalid_max_ttl_is_refused_by_name(cli):
 
 
 @with_builds("wheel")
-@pytest.mark.parametrize("line", ["{}  # was {}", "'{}'\t#{}", "{},#{}", "{}# {}", "{}#was {}", "{}#new, was {}"])
+@pytest.mark.parametrize("line", ["{}  # was {}", "'{}'\t#{}", "{},#{}", "{}#new # was {}"])
 def test_a_url_in_a_comment_is_not_a_server(cli: Start, bed: Bed, url: str, tmp_path: Path, line: str) -> None:
     text = line.format(url, bed.server())
     (tmp_path / "urls").write_text(f"{text}\r\n")
@@ -123,10 +123,19 @@ def test_a_url_in_a_comment_is_not_a_server(cli: Start, bed: Bed, url: str, tmp_
 
 
 @with_builds("wheel")
-def test_fragments_do_not_shrink_a_quorum(cli: Start, bed: Bed, url: str) -> None:
+@pytest.mark.parametrize("line", ["{}# {}", "{}#was {}", "{}#new, was {}", "{}#zone-1,{}#zone-2", "{}#zone-1 {}#zone-2"])
+def test_an_ambiguous_comment_is_refused(cli: Start, tmp_path: Path, line: str) -> None:
+    text = line.format("redis://:s3cret@127.0.0.1:1", "redis://:s3cret@127.0.0.1:2")
+    (tmp_path / "urls").write_text(f"{text}\r\n")
+    for ping in (cli("ping", "--url-file=urls"), cli("ping", "--url", text), cli("ping", QUORLOCK_URL=text)):
+        error = ping.exits(64).err
+        assert "put a space before a comment" in error and "s3cret" not in error
+
+
+@with_builds("wheel")
+def test_fragments_on_lines_of_their_own_do_not_shrink_a_quorum(cli: Start, bed: Bed, url: str) -> None:
     urls = [f"{server}#zone-{i}" for i, server in enumerate([url, bed.server(), bed.server()])]
-    for separator in (" ", ",", ", "):
-        assert len(json.loads(cli("ping", "--json", QUORLOCK_URL=separator.join(urls)).exits().out)) == 3
+    assert len(json.loads(cli("ping", "--json", QUORLOCK_URL="\n".join(urls)).exits().out)) == 3
 
 
 @with_builds("wheel")
