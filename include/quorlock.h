@@ -96,12 +96,10 @@
         sizeof(quorlock_rate), 0, 0, 0, 0, 0                                            \
     }
 
-/** Initializes a quorlock_rate. The function quorlock_rate_init() remains for programs compiled before `strict` existed. */
+/** Initializes a quorlock_rate. With dlsym or an FFI, use the name on the right. */
 #define quorlock_rate_init quorlock_rate_init_strict
 
-/** Initializes a quorlock_client_options. The function quorlock_client_options_init() remains for programs compiled before `max_ttl_ms` existed,
- *  quorlock_client_options_init_guard() for those compiled before `confirm_replicas`, quorlock_client_options_init_replicas() for
- *  those compiled before `username`, and quorlock_client_options_init_credentials() for those compiled before `language`. */
+/** Initializes a quorlock_client_options. With dlsym or an FFI, use the name on the right. */
 #define quorlock_client_options_init quorlock_client_options_init_language
 
 /**
@@ -1291,12 +1289,6 @@ quorlock_status quorlock_credentials_set(struct quorlock_credentials *credential
  * Sets every field to its default, like QUORLOCK_CLIENT_OPTIONS_INIT. Call it as quorlock_client_options_init.
  */
 quorlock_status quorlock_client_options_init_language(struct quorlock_client_options *options);
-
-/**
- * Initializes the fields before `language`, and sets a size that excludes it. It remains for programs compiled before that
- * field existed.
- */
-quorlock_status quorlock_client_options_init_credentials(struct quorlock_client_options *options);
 
 /**
  * Creates a client, which connects on first use. `urls` has `n` entries: one backend URL, such as redis://host:6379/0, or

@@ -1,4 +1,4 @@
-//! The options of a client, in every size that the struct has had.
+//! The options of a client.
 
 use crate::credentials::{self, quorlock_credentials_fn, quorlock_credentials_free_fn};
 use crate::error::{quorlock_status, status};
@@ -6,7 +6,7 @@ use crate::ffi::{optional_text, required};
 use crate::options::{QUORLOCK_DEFAULT, duration, flag, read, wait};
 use core_::{ClientOptions, Result, bridge};
 use std::ffi::{c_char, c_void};
-use std::mem::{MaybeUninit, offset_of};
+use std::mem::MaybeUninit;
 
 /// Options of a client. Initialize with QUORLOCK_CLIENT_OPTIONS_INIT or quorlock_client_options_init.
 #[repr(C)]
@@ -69,15 +69,6 @@ pub struct quorlock_client_options {
     pub language: *const c_char,
 }
 
-/// The size of quorlock_client_options before it had `max_ttl_ms`.
-const WITHOUT_MAX_TTL: usize = offset_of!(quorlock_client_options, max_ttl_ms);
-/// Its size before it had `confirm_replicas`.
-const WITHOUT_REPLICAS: usize = offset_of!(quorlock_client_options, confirm_replicas);
-/// Its size before it had `username`.
-const WITHOUT_CREDENTIALS: usize = offset_of!(quorlock_client_options, username);
-/// Its size before it had `language`.
-const WITHOUT_LANGUAGE: usize = offset_of!(quorlock_client_options, language);
-
 /// Sets every field to its default, like QUORLOCK_CLIENT_OPTIONS_INIT. Call it as quorlock_client_options_init.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_options_init_language(
@@ -114,71 +105,12 @@ pub extern "C" fn quorlock_client_options_init_language(
     })
 }
 
-/// Initializes the fields before `language`, and sets a size that excludes it. It remains for programs compiled before that
-/// field existed.
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn quorlock_client_options_init_credentials(
-    options: *mut quorlock_client_options,
-) -> quorlock_status {
-    // SAFETY: the caller passes NULL, or a struct with at least these fields.
-    init_prefix(unsafe { options.cast::<MaybeUninit<[usize; WITHOUT_LANGUAGE / size_of::<usize>()]>>().as_mut() })
-}
-
-/// The entry point for programs compiled before quorlock_client_options had `max_ttl_ms`. It must not write past their struct.
-///
-/// cbindgen:ignore
-#[unsafe(no_mangle)]
-pub extern "C" fn quorlock_client_options_init(
-    options: Option<&mut MaybeUninit<[usize; WITHOUT_MAX_TTL / size_of::<usize>()]>>,
-) -> quorlock_status {
-    init_prefix(options)
-}
-
-/// The same for programs compiled before it had `confirm_replicas`.
-///
-/// cbindgen:ignore
-#[unsafe(no_mangle)]
-pub extern "C" fn quorlock_client_options_init_guard(
-    options: Option<&mut MaybeUninit<[usize; WITHOUT_REPLICAS / size_of::<usize>()]>>,
-) -> quorlock_status {
-    init_prefix(options)
-}
-
-/// The same for programs compiled before it had `username`.
-///
-/// cbindgen:ignore
-#[unsafe(no_mangle)]
-pub extern "C" fn quorlock_client_options_init_replicas(
-    options: Option<&mut MaybeUninit<[usize; WITHOUT_CREDENTIALS / size_of::<usize>()]>>,
-) -> quorlock_status {
-    init_prefix(options)
-}
-
-/// Initializes an older, shorter version of the struct, which is `N` words long.
-fn init_prefix<const N: usize>(options: Option<&mut MaybeUninit<[usize; N]>>) -> quorlock_status {
-    status((), || {
-        let options = required("options", options)?;
-        let mut whole = MaybeUninit::<quorlock_client_options>::uninit();
-        quorlock_client_options_init_language(Some(&mut whole));
-        const { assert!(N * size_of::<usize>() <= size_of::<quorlock_client_options>()) };
-        // SAFETY: the full struct has at least `N` words, and its padding is never inspected.
-        *options = unsafe { whole.as_ptr().cast::<MaybeUninit<_>>().read() };
-        // SAFETY: the first word is the size.
-        unsafe { options.as_mut_ptr().cast::<usize>().write(N * size_of::<usize>()) };
-        Ok(())
-    })
-}
-
 /// # Safety
 /// As [`lock_options`](crate::options::lock_options).
 pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> Result<ClientOptions> {
     let defaults = ClientOptions { language: Some("c"), ..ClientOptions::default() };
-    let earlier = [WITHOUT_MAX_TTL, WITHOUT_REPLICAS, WITHOUT_CREDENTIALS, WITHOUT_LANGUAGE];
     // SAFETY: guaranteed by the caller.
-    let Some(mut o) = (unsafe { read("options", options, &earlier) })? else { return Ok(defaults) };
-    if o.size == WITHOUT_MAX_TTL {
-        (o.max_ttl_ms, o.restart_guard) = (QUORLOCK_DEFAULT, QUORLOCK_DEFAULT);
-    }
+    let Some(o) = (unsafe { read("options", options) })? else { return Ok(defaults) };
     // SAFETY: guaranteed by the caller, for each of the strings.
     let text = |parameter, text| unsafe { optional_text(parameter, text) };
     Ok(ClientOptions {
@@ -192,7 +124,7 @@ pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> 
         max_ttl: duration("max_ttl_ms", o.max_ttl_ms)?,
         restart_guard: flag("restart_guard", o.restart_guard)?,
         confirm_replicas: Some(o.confirm_replicas).filter(|count| *count != QUORLOCK_DEFAULT),
-        keep_fence: if o.size > WITHOUT_REPLICAS { duration("keep_fence_ms", o.keep_fence_ms)? } else { None },
+        keep_fence: duration("keep_fence_ms", o.keep_fence_ms)?,
         drift: Some(o.drift).filter(|drift| *drift != f64::from(QUORLOCK_DEFAULT)),
         label: text("label", o.label)?,
         prefix: text("prefix", o.prefix)?,

@@ -56,7 +56,7 @@ pub extern "C" fn quorlock_lock_options_init(
 /// `options` is NULL, or points to as many bytes as its `size` field states. Its strings are as in [`optional_text`].
 pub(crate) unsafe fn lock_options(options: *const quorlock_lock_options) -> Result<LockOptions> {
     // SAFETY: guaranteed by the caller.
-    let Some(o) = (unsafe { read("options", options, &[]) })? else { return Ok(LockOptions::default()) };
+    let Some(o) = (unsafe { read("options", options) })? else { return Ok(LockOptions::default()) };
     Ok(LockOptions {
         ttl: duration("ttl_ms", o.ttl_ms)?,
         wait: wait(o.wait_ms)?,
@@ -67,39 +67,33 @@ pub(crate) unsafe fn lock_options(options: *const quorlock_lock_options) -> Resu
     })
 }
 
-/// Reads a struct whose first field is its size. `earlier` lists the sizes of its older versions, whose missing fields are read as 0.
+/// Reads a struct whose first field is its size.
 ///
 /// # Safety
-/// `options` is NULL, or points to a size and to that many bytes in total. All-zero bytes are a valid `T`.
-pub(crate) unsafe fn read<T: Copy>(parameter: &str, options: *const T, earlier: &[usize]) -> Result<Option<T>> {
+/// `options` is NULL, or points to a size and to that many bytes in total.
+pub(crate) unsafe fn read<T: Copy>(parameter: &str, options: *const T) -> Result<Option<T>> {
     if options.is_null() {
         return Ok(None);
     }
-    // SAFETY: guaranteed by the caller.
-    let size = unsafe { known_size(parameter, options, earlier) }?;
-    let mut whole = MaybeUninit::<T>::zeroed();
-    // SAFETY: the caller guarantees `size` readable bytes, and that zeros are valid for the rest.
-    Ok(Some(unsafe {
-        std::ptr::copy_nonoverlapping(options.cast::<u8>(), whole.as_mut_ptr().cast::<u8>(), size);
-        whole.assume_init()
-    }))
+    // SAFETY: guaranteed by the caller, and the struct is read only if it has the size of `T`.
+    unsafe { check_size(parameter, options).map(|()| Some(options.read())) }
 }
 
-/// Returns a struct's `size` field, if it is the size of `T` or one of the `earlier` sizes.
+/// Checks that a struct's `size` field is the size of `T`.
 ///
 /// # Safety
 /// `whole` is NULL, or points to a size.
-pub(crate) unsafe fn known_size<T>(parameter: &str, whole: *const T, earlier: &[usize]) -> Result<usize> {
+pub(crate) unsafe fn check_size<T>(parameter: &str, whole: *const T) -> Result<()> {
     if whole.is_null() {
         return Err(null(parameter));
     }
-    // SAFETY: not NULL, and a struct of any version begins with its size.
+    // SAFETY: not NULL, and the struct begins with its size.
     let size = unsafe { whole.cast::<usize>().read() };
-    if size != size_of::<T>() && !earlier.contains(&size) {
+    if size != size_of::<T>() {
         let why = format!("must be {} bytes; initialize the struct with its _INIT macro", size_of::<T>());
         return Err(Error::invalid(&format!("{parameter}.size"), size, why));
     }
-    Ok(size)
+    Ok(())
 }
 
 /// The longest duration: 49 days, the last whole day that fits. Larger values are small negative numbers, converted to unsigned.

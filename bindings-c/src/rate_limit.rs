@@ -7,7 +7,7 @@ use crate::ffi::{Out, output, required, text};
 use crate::options::{duration, flag, read, wait};
 use core_::{Decision, Rate, RateLimit, Result};
 use std::ffi::c_char;
-use std::mem::{MaybeUninit, offset_of};
+use std::mem::MaybeUninit;
 use std::time::Duration;
 
 /// A rate limit, shared by all clients that use its name.
@@ -40,11 +40,6 @@ pub struct quorlock_rate {
     /// combined with burst or batch, and is counted separately from the non-strict limit of the same name.
     pub strict: u32,
 }
-
-/// The size of quorlock_rate before it had `strict`.
-const WITHOUT_STRICT: usize = offset_of!(quorlock_rate, strict);
-/// That size in machine words.
-const SHORT: usize = WITHOUT_STRICT / size_of::<usize>();
 
 /// A rate limit's decision. Times are rounded up.
 #[repr(C)]
@@ -79,7 +74,7 @@ impl From<Decision> for quorlock_decision {
 /// The pointer is NULL, or points to as many bytes as its `size` field states.
 unsafe fn rate(rate: *const quorlock_rate) -> Result<(Rate, bool)> {
     // SAFETY: guaranteed by the caller; all of its fields are numbers.
-    let rate = required("rate", unsafe { read("rate", rate, &[WITHOUT_STRICT]) }?)?;
+    let rate = required("rate", unsafe { read("rate", rate) }?)?;
     let nonzero = |tokens| Some(tokens).filter(|tokens| *tokens != 0);
     let strict = flag("strict", rate.strict)?.unwrap_or_default();
     let per = duration("per_ms", rate.per_ms)?.unwrap_or_default();
@@ -92,19 +87,6 @@ pub extern "C" fn quorlock_rate_init_strict(rate: Option<&mut MaybeUninit<quorlo
     status((), || {
         let size = size_of::<quorlock_rate>();
         required("rate", rate)?.write(quorlock_rate { size, limit: 0, per_ms: 0, burst: 0, batch: 0, strict: 0 });
-        Ok(())
-    })
-}
-
-/// The entry point for programs compiled before quorlock_rate had `strict`. It must not write past their struct.
-///
-/// cbindgen:ignore
-#[unsafe(no_mangle)]
-pub extern "C" fn quorlock_rate_init(rate: Option<&mut MaybeUninit<[usize; SHORT]>>) -> quorlock_status {
-    status((), || {
-        let mut short = [0; SHORT];
-        short[0] = WITHOUT_STRICT;
-        required("rate", rate)?.write(short);
         Ok(())
     })
 }

@@ -7,7 +7,7 @@ use crate::election::quorlock_election;
 use crate::error::{last, quorlock_outcome, quorlock_status, set_last_error, status};
 use crate::ffi::{copy_out, output, required, whole_ms};
 use crate::lease::quorlock_lease;
-use crate::options::known_size;
+use crate::options::check_size;
 use crate::rate_limit::quorlock_rate_limit;
 use crate::replacement::quorlock_replacement;
 use crate::run_once::quorlock_run_once;
@@ -103,7 +103,7 @@ pub unsafe extern "C" fn quorlock_last_error(
 ) -> quorlock_status {
     status((), || {
         // SAFETY: the caller passes NULL, or a struct that begins with its size.
-        unsafe { known_size("error", error, &[]) }?;
+        unsafe { check_size("error", error) }?;
         let known = match request {
             None => Ok(last(|error| Some(error.clone()))),
             Some(quorlock_client(_, Request { last_error: Some(last), .. }, _)) => Ok(last.load_full()),

@@ -119,7 +119,7 @@ pub unsafe extern "C" fn quorlock_scheduled_job_new(
     status(client, || {
         let job = output("job", job, None)?;
         // SAFETY: the caller passes NULL, or structs that begin with their size.
-        let (s, options) = unsafe { (read("schedule", schedule, &[])?.unwrap_or(DEFAULTS), lock_options(options)?) };
+        let (s, options) = unsafe { (read("schedule", schedule)?.unwrap_or(DEFAULTS), lock_options(options)?) };
         // SAFETY: the caller passes NUL-terminated strings, or NULL.
         let (name, cron, tz) =
             unsafe { (text("name", name)?, optional_text("cron", s.cron)?, optional_text("tz", s.tz)?) };

@@ -42,7 +42,7 @@ pub extern "C" fn quorlock_transaction_options_init(
 /// The pointer is NULL, or points to as many bytes as its `size` field states.
 unsafe fn transaction_options(options: *const quorlock_transaction_options) -> Result<TransactionOptions> {
     // SAFETY: guaranteed by the caller.
-    let Some(o) = (unsafe { read("options", options, &[]) })? else {
+    let Some(o) = (unsafe { read("options", options) })? else {
         return Ok(TransactionOptions::default());
     };
     Ok(TransactionOptions {

@@ -561,43 +561,6 @@ static void each_server_says_what_it_is(void) {
     free(url);
 }
 
-/* The functions themselves, as programs call them that were compiled before the options had all their fields. */
-#undef quorlock_client_options_init
-quorlock_status quorlock_client_options_init(quorlock_client_options *options);
-quorlock_status quorlock_client_options_init_guard(quorlock_client_options *options);
-quorlock_status quorlock_client_options_init_replicas(quorlock_client_options *options);
-
-static void a_program_that_knows_fewer_options_goes_on(
-    quorlock_status (*init)(quorlock_client_options *), size_t known) {
-    char *url = strdup(ask("server"));
-    quorlock_client_options options;
-    memset(&options, 1, sizeof options);
-    GIVES(OK, init(&options));
-    CHECK(options.size == known && options.ttl_ms == QUORLOCK_DEFAULT && options.client_key == NULL);
-    /* What is not written is not read. */
-    for (size_t at = known; at < sizeof options; at++) CHECK(((const char *)&options)[at] == 1);
-    options.server_timeout_ms = 2000;
-    quorlock_client *client = client_with(url, &options);
-    quorlock_lease_free(take(client, "a", lock_options(120000, 10000)));
-    quorlock_client_free(client);
-    free(url);
-}
-
-static void a_program_that_knows_no_restart_guard_goes_on(void) {
-    const size_t known = offsetof(quorlock_client_options, max_ttl_ms);
-    a_program_that_knows_fewer_options_goes_on(quorlock_client_options_init, known);
-}
-
-static void a_program_that_knows_no_replicas_goes_on(void) {
-    const size_t known = offsetof(quorlock_client_options, confirm_replicas);
-    a_program_that_knows_fewer_options_goes_on(quorlock_client_options_init_guard, known);
-}
-
-static void a_program_that_knows_no_credentials_goes_on(void) {
-    const size_t known = offsetof(quorlock_client_options, username);
-    a_program_that_knows_fewer_options_goes_on(quorlock_client_options_init_replicas, known);
-}
-
 static int no_credentials(void *user, quorlock_credentials *credentials) {
     CHECK(__atomic_load_n((int *)user, __ATOMIC_SEQ_CST) == 0);
     GIVES(INVALID, quorlock_credentials_set(credentials, "app", NULL));
@@ -678,9 +641,6 @@ static const test_case cases[] = {
     CASE(o71_holders_and_contention_are_seen),
     CASE(client_options_are_the_defaults_of_its_locks),
     CASE(each_server_says_what_it_is),
-    CASE(a_program_that_knows_no_restart_guard_goes_on),
-    CASE(a_program_that_knows_no_replicas_goes_on),
-    CASE(a_program_that_knows_no_credentials_goes_on),
     CASE(a_failing_credentials_function_is_reported_and_freed),
     CASE(versions_and_names_are_those_of_the_header),
 };

@@ -89,17 +89,6 @@ static void a_malformed_language_is_refused(void) {
     quorlock_client_free(client_in(url, "c++")), quorlock_client_free(client_in(url, "c#"));
 }
 
-static void a_program_from_before_the_language_option_works(void) {
-    quorlock_client_options options;
-    const char *beyond = (const char *)1;
-    options.language = beyond;
-    GIVES(OK, quorlock_client_options_init_credentials(&options));
-    CHECK(options.size == offsetof(quorlock_client_options, language) && options.language == beyond);
-    quorlock_client *client = client_with("memory://older", &options);
-    quorlock_lease_free(take(client, "a", lock_options(30000, LIMIT_MS)));
-    quorlock_client_free(client);
-}
-
 static void count_chroot_warnings(void *count, int level, const char *message) {
     *(int *)count += level == QUORLOCK_LOG_WARN && strstr(message, "is read as the chroot");
 }
@@ -119,7 +108,6 @@ int main(int argc, char **argv) {
         CASE(names_are_sorted_and_filtered_by_prefix),
         CASE(rate_limit_calls_are_counted),
         CASE(a_malformed_language_is_refused),
-        CASE(a_program_from_before_the_language_option_works),
         CASE(a_repeated_zookeeper_scheme_is_logged),
     };
     return RUN_CASES(argc, argv);

@@ -4,14 +4,6 @@
  */
 #include "testbed.h"
 
-/* The functions themselves, which are for programs that were compiled before their structs grew. */
-#undef quorlock_rate_init
-quorlock_status quorlock_rate_init(quorlock_rate *rate);
-#undef quorlock_client_options_init
-quorlock_status quorlock_client_options_init(quorlock_client_options *options);
-quorlock_status quorlock_client_options_init_guard(quorlock_client_options *options);
-quorlock_status quorlock_client_options_init_replicas(quorlock_client_options *options);
-
 #define INVALID_FOR(parameter, call)                                                               \
     do {                                                                                           \
         GIVES(INVALID, call);                                                                      \
@@ -184,7 +176,6 @@ static void null_for_rate_limits(quorlock_client *client) {
     quorlock_rate_limit *limit = NULL, *none = (quorlock_rate_limit *)-1;
     quorlock_decision decision;
     INVALID_FOR("rate", quorlock_rate_init_strict(NULL));
-    INVALID_FOR("rate", quorlock_rate_init(NULL));
     INVALID_FOR("client", quorlock_rate_limit_new(NULL, "a", &rate, &limit));
     INVALID_FOR("name", quorlock_rate_limit_new(client, NULL, &rate, &limit));
     INVALID_FOR("rate", quorlock_rate_limit_new(client, "a", NULL, &limit));
@@ -330,9 +321,6 @@ static void o67_null_in_each_place(void) {
 
     INVALID_FOR("options", quorlock_lock_options_init(NULL));
     INVALID_FOR("options", quorlock_client_options_init(NULL));
-    INVALID_FOR("options", quorlock_client_options_init_guard(NULL));
-    INVALID_FOR("options", quorlock_client_options_init_replicas(NULL));
-    INVALID_FOR("options", quorlock_client_options_init_credentials(NULL));
     INVALID_FOR("credentials", quorlock_credentials_set(NULL, "app", "password"));
     INVALID_FOR("options", quorlock_transaction_options_init(NULL));
 
@@ -543,7 +531,6 @@ static void panic_in_each_body_of_rate_limits(quorlock_client *client) {
     rate.per_ms = 1000;
     quorlock_rate_limit *limit = NULL, *none = NULL;
     quorlock_decision decision;
-    PANICS(quorlock_rate_init(&other) == QUORLOCK_INTERNAL);
     PANICS(quorlock_rate_init_strict(&other) == QUORLOCK_INTERNAL);
     PANICS(quorlock_rate_limit_new(client, "a", &rate, &none) == QUORLOCK_INTERNAL);
     GIVES(OK, quorlock_rate_limit_new(client, "a", &rate, &limit));
@@ -621,9 +608,6 @@ static void o67_panic_in_each_body(void) {
 
     PANICS(quorlock_lock_options_init(&options) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_options_init(&client_options) == QUORLOCK_INTERNAL);
-    PANICS(quorlock_client_options_init_guard(&client_options) == QUORLOCK_INTERNAL);
-    PANICS(quorlock_client_options_init_replicas(&client_options) == QUORLOCK_INTERNAL);
-    PANICS(quorlock_client_options_init_credentials(&client_options) == QUORLOCK_INTERNAL);
     PANICS(quorlock_credentials_set(NULL, "app", "password") == QUORLOCK_INTERNAL);
     PANICS(quorlock_transaction_options_init(&transaction_options) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_new(&url, 1, NULL, &no_client) == QUORLOCK_INTERNAL);

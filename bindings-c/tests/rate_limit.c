@@ -252,37 +252,6 @@ static void threads_never_get_more_than_the_limit(void) {
     quorlock_client_free(client);
 }
 
-/* quorlock_rate as it was before it had `strict`, and what stands behind it in the memory of the program. */
-typedef struct {
-    struct {
-        size_t size;
-        uint64_t limit;
-        uint32_t per_ms;
-        uint64_t burst, batch;
-    } rate;
-    uint64_t behind;
-} earlier;
-
-/* The function itself, as programs of that time call it. */
-#undef quorlock_rate_init
-quorlock_status quorlock_rate_init(quorlock_rate *rate);
-
-static void a_program_that_knows_no_strict_rate_goes_on(void) {
-    quorlock_client *client = patient_client(ask("server"));
-    earlier e;
-    memset(&e, 1, sizeof e);
-    const uint64_t behind = e.behind;
-    GIVES(OK, quorlock_rate_init((quorlock_rate *)&e.rate));
-    CHECK(e.behind == behind && e.rate.size == sizeof e.rate);
-    CHECK(e.rate.limit == 0 && e.rate.per_ms == 0 && e.rate.burst == 0 && e.rate.batch == 0);
-    e.rate.limit = 5, e.rate.per_ms = 3600000, e.rate.burst = 2;
-    quorlock_rate_limit *limit;
-    GIVES(OK, quorlock_rate_limit_new(client, "a", (quorlock_rate *)&e.rate, &limit)); /* what is behind is not read */
-    CHECK(taken(limit, 2).allowed && !taken(limit, 1).allowed);
-    quorlock_rate_limit_free(limit);
-    quorlock_client_free(client);
-}
-
 int main(int argc, char **argv) {
     static const test_case cases[] = {
         CASE(a_burst_is_taken_at_once_and_no_more),
@@ -293,7 +262,6 @@ int main(int argc, char **argv) {
         CASE(limits_that_are_asked_together_outlive_their_parts),
         CASE(what_is_wrong_is_told),
         CASE(threads_never_get_more_than_the_limit),
-        CASE(a_program_that_knows_no_strict_rate_goes_on),
     };
     return RUN_CASES(argc, argv);
 }
