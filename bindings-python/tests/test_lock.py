@@ -96,18 +96,6 @@ def test_a_lock_keeps_its_leases_per_thread(url: str) -> None:
         assert [fence for _, fence in seen] == sorted({fence for _, fence in seen})
 
 
-@pytest.mark.quick
-def test_a_lock_releases_its_last_lease_first(client: quorlock.Client) -> None:
-    lock = client.lock("a", ttl=0.2, wait=10, renew=False)
-    first = lock.__enter__()
-    assert first.wait_lost(5)
-    second = lock.__enter__()
-    lock.__exit__(None, None, None)
-    assert not second.held and not second.lost
-    with pytest.raises(LockLostError):
-        lock.__exit__(None, None, None)
-
-
 def test_a_lock_that_was_not_entered_says_so(client: quorlock.Client) -> None:
     with pytest.raises(RuntimeError, match="was not entered"):
         client.lock("a").__exit__(None, None, None)

@@ -45,12 +45,6 @@ def _identified(blocks: dict[int, tuple[L, object, Origin]], caller: FrameType |
         entries = {number: block.entry for number in around(caller) if number in blocks and (block := blocks[number][0]._block) is not None}
         if numbers := _with_statements(entries, caller.f_code, caller.f_lasti):
             return numbers
-        # A function that has entered every block, each further down, nests them. An event handler enters them all in one place.
-        positions = [*(entries[number] for number in sorted(entries)), caller.f_lasti]
-        # A `with` statement that is not recognized would pass for such a call, and could end the wrong block.
-        is_direct = recognizes_with_statements() and not any(is_managed_entry(caller.f_code, entry) for entry in entries.values())
-        if is_direct and len(entries) == len(blocks) and positions == sorted(set(positions)):
-            return sorted(entries)
     end, origins = origin(caller), [(number, entry[2]) for number, entry in blocks.items()]
     if isinstance(end, tuple):
         entries = {number: each[2] for number, each in origins if isinstance(each, tuple) and each[0] == end[0] and each[1] is end[1]}
@@ -137,7 +131,7 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
         lease = next((each for each in likely if each.lost), likely[-1])
         if lease in ended:
             return Exit(lease, [each for each in ended if each is not lease])
-        if is_first:
+        if is_first and recognizes_with_statements():
             _logger.warning("cannot tell which block of %r has ended, so its lease is kept until the others end: %s", lease.name, _ADVICE)
         return Exit(None, ended, lease if lease.lost else None)
 
