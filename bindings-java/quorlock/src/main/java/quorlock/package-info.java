@@ -26,6 +26,11 @@
  * Every error is an unchecked {@link quorlock.QuorlockException}. Any call that needs a server may throw
  * {@link quorlock.UnavailableException}, {@link quorlock.ServerRefusedException} and {@link quorlock.ClosedException}. An invalid
  * argument, including {@code null}, causes an {@link quorlock.InvalidArgumentException} before anything is sent.
+ *
+ * <h2>Records</h2>
+ *
+ * A release may add components to a record, such as {@link quorlock.LockInfo}. Read records with their accessors, and not with record
+ * patterns. In a test, get them from a {@code memory://} client instead of calling a constructor.
  */
 @NullMarked
 package quorlock;

@@ -76,8 +76,6 @@ final class Clients {
     private static void refuseUnknownProperties(Binder binder) {
         BindHandler strict = new NoUnboundElementsBindHandler(BindHandler.DEFAULT, new UnboundElementsSourceFilter());
         try {
-            // The handler remembers this name, which belongs to EntityProperties.
-            binder.bind("quorlock.fence.loaded-entities", Bindable.of(QuorlockProperties.LoadedEntities.class), strict);
             binder.bindOrCreate("quorlock", Bindable.of(QuorlockProperties.class), strict);
         } catch (BindException error) {
             if (error.getCause() instanceof UnboundConfigurationPropertiesException unbound) {

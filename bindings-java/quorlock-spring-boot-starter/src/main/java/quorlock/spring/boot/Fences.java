@@ -28,7 +28,7 @@ final class Fences {
     Fences(BeanFactory beans) {
         this.beans = beans;
         options = beans.getBean(QuorlockProperties.class).fence();
-        mayRefresh = beans.getBean(EntityProperties.class).loadedEntities() == QuorlockProperties.LoadedEntities.REFRESH;
+        mayRefresh = options.loadedEntities() == QuorlockProperties.LoadedEntities.REFRESH;
     }
 
     /** Decides whether a call with {@link WithLock#releaseAfterClaim} releases its lock. Keeping it is always safe. */

@@ -38,7 +38,7 @@ import quorlock.spring.integration.QuorlockLockRegistry6;
 
 /** Creates the client, enables {@link WithLock}, and adds a bean for each library that is present. Each yields to the application's own. */
 @AutoConfiguration
-@EnableConfigurationProperties({QuorlockProperties.class, EntityProperties.class})
+@EnableConfigurationProperties(QuorlockProperties.class)
 public class QuorlockAutoConfiguration {
     private static final String HEALTH_ENABLED = "${management.health.quorlock.enabled:${management.health.defaults.enabled:true}}";
     private static final String DISTRIBUTED_LOCK = "org.springframework.integration.support.locks.DistributedLock";

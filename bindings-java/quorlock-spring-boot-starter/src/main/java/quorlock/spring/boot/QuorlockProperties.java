@@ -66,8 +66,13 @@ public record QuorlockProperties(
      * @param createTable Whether to create the table quorlock_fences at start-up, in the primary DataSource.
      * @param waitTime How long a claim waits for an earlier holder's transaction. Defaults to the database's lock timeout, or 10s.
      * @param idleTimeout Idle time after which PostgreSQL ends a fenced transaction, as that of a frozen instance. Defaults to no limit.
+     * @param loadedEntities What a claim does with the Hibernate entities that were loaded before it. Prefer refuse.
      */
-    public record Fence(boolean createTable, @Nullable Duration waitTime, @Nullable Duration idleTimeout) {}
+    public record Fence(
+            boolean createTable,
+            @Nullable Duration waitTime,
+            @Nullable Duration idleTimeout,
+            @DefaultValue("refresh") LoadedEntities loadedEntities) {}
 
     /** The values of {@code quorlock.fence.loaded-entities}: what a claim does with the Hibernate entities that were loaded before it. */
     public enum LoadedEntities {
