@@ -21,7 +21,7 @@ build_commit() {
   touch "$tree/.built"
 }
 
-base=${BASE:-$(cd tests/compatibility && "$python" -B -c 'from releases import RELEASES; print(RELEASES[0])')}
+base=${BASE:-$(cd tests/compatibility && "$python" -B -c 'from releases import LAST_RELEASE; print(LAST_RELEASE)')}
 build_commit "$base"
 before=$cache
 if [ -n "${CANDIDATE:-}" ]; then

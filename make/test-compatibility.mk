@@ -1,4 +1,4 @@
-# Checks that programs written for a released commit keep working.
+# Checks that programs written for the last release keep working.
 
 # Compiled without optimization, which its own dev profile would apply to all dependencies.
 SEMVER_CHECKS_VERSION := 0.51.0
@@ -17,7 +17,7 @@ COMPATIBILITY := QUORLOCK_BUILT=$(BUILT) $(TARGET)/test-python/bin/python -m pyt
 RUST_API := tests/compatibility/test_rust.py
 
 .PHONY: test-compatibility test-compatibility-fast test-compatibility-slow test-compatibility-rust
-test-compatibility: test-compatibility-fast test-compatibility-slow test-compatibility-rust ## compare every public interface with the released commits
+test-compatibility: test-compatibility-fast test-compatibility-slow test-compatibility-rust ## compare every public interface with the last release
 
 test-compatibility-fast: $(COMPATIBILITY_NEEDS) ## the part of test-compatibility that is in `make ci`
 	$(COMPATIBILITY) tests/compatibility -m 'not slow'
@@ -30,9 +30,5 @@ $(TARGET)/rust-api-tools/.made: bindings-python/requirements-test.txt
 	tools/venv.sh $(@D) --no-compile $$(grep -E '^pytest(-timeout)?==' $<)
 	@touch $@
 
-test-compatibility-rust: setup-build $(SEMVER_CHECKS) $(TARGET)/rust-api-tools/.made ## compare the Rust API with the released commits
+test-compatibility-rust: setup-build $(SEMVER_CHECKS) $(TARGET)/rust-api-tools/.made ## compare the Rust API with the last release
 	QUORLOCK_SEMVER_CHECKS=$(abspath $(SEMVER_CHECKS)) $(TARGET)/rust-api-tools/bin/pytest -q -o addopts= -p no:cacheprovider $(RUST_API)
-
-# Released in commit e481ad6.
-.PHONY: native-server
-native-server: servers ## the former name of `make servers`

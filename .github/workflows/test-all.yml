@@ -30,7 +30,7 @@ jobs:
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
-        with: { fetch-depth: 0 } # tests/compatibility reads the released commits
+        with: { fetch-depth: 0 } # tests/compatibility reads the last release from the history
       - uses: ./.github/actions/rust
       - uses: actions/setup-node@v5
         with: { node-version: 20 }

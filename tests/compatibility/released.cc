@@ -1,4 +1,4 @@
-// Uses everything that quorlock.hpp had at commit 6549c9c, so it must keep compiling unchanged. It is never run.
+// Uses everything that quorlock.hpp has in the last release. It is compiled, but never run.
 #include <quorlock.hpp>
 #include <type_traits>
 
@@ -63,4 +63,38 @@ void clients(const std::vector<std::string> &urls, const quorlock_client_options
     locks.interrupt();
     locks.close();
     locks.close(1s);
+}
+
+static_assert(movable<operation> && std::is_default_constructible_v<operation>);
+
+template <class Result> void handler(std::future<Result>) {}
+
+void operations(operation &started, const lease &held) {
+    RETURNS(std::as_const(started).pending(), bool);
+    started.cancel();
+    started = start<void>(held.get(), quorlock_lease_release, handler<void>);
+}
+
+void async_leases(operation &started, lease &owned) {
+    started = owned.release_async(handler<void>);
+    started = owned.extend_async(1s, handler<void>);
+    started = std::as_const(owned).wait_lost_async(handler<quorlock_lost_reason>);
+    owned.abandon();
+}
+
+void async_clients(operation &started, const client &locks, const lease &outer, const std::string &name) {
+    started = locks.acquire_async(name, lock_options(), handler<lease>);
+    started = locks.close_async(1s, handler<void>);
+    RETURNS(locks.completion_fd(), int);
+    RETURNS(locks.dispatch(), std::size_t);
+    RETURNS(locks.dispatch(1s), std::size_t);
+    RETURNS(locks.names(), std::vector<std::string>);
+    RETURNS(locks.names(name), std::vector<std::string>);
+    RETURNS(locks.within(outer), client);
+}
+
+// These macros stand for functions with longer names.
+void init_macros(quorlock_client_options *options, quorlock_rate *rate) {
+    RETURNS(quorlock_client_options_init(options), quorlock_status);
+    RETURNS(quorlock_rate_init(rate), quorlock_status);
 }

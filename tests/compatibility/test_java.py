@@ -1,17 +1,16 @@
-"""The Java API of all published jars: source and binary compatibility, as japicmp reports it, and the components of records."""
+"""The Java API of all published jars: source and binary compatibility, as japicmp reports it."""
 
-import functools
 import re
+import shutil
 from xml.etree import ElementTree
-from zipfile import ZipFile
 
 import pytest
 
-from .releases import RELEASES, ROOT, assert_compatible, assert_reported, compare, copy, edit, extract, run
+from .breaks import assert_none, assert_reported, without_step
+from .releases import ROOT, copy, edit, run
 
 pytestmark = pytest.mark.slow
 
-FIRST_WITH_JAVA = "10eea2c9"
 JAPICMP = ["java", "-cp", ROOT / "target/japicmp/*", "japicmp.JApiCmp"]
 
 
@@ -24,45 +23,38 @@ def jars(tree):
 
 
 @pytest.fixture(scope="module")
-def released_jars(tmp_path_factory):
-    return functools.cache(lambda release: jars(extract(release, tmp_path_factory.mktemp(release))))
+def released_jars(release, tmp_path_factory):
+    return jars(shutil.copytree(release / "bindings-java", tmp_path_factory.mktemp("jars") / "bindings-java").parent)
 
 
-def incompatible_changes(element, path=""):
-    path = f"{path} {element.get('fullyQualifiedName') or element.get('name', '')}".strip()
-    if element.tag == "compatibilityChange" and "false" in (element.get("binaryCompatible"), element.get("sourceCompatible")):
-        yield f"{path}: {element.get('type')}"
+def incompatible_changes(element, item=""):
+    # A record's constructor changes with each new component. Programs only read records, and their accessors are compared.
+    is_record = element.find("superclass[@superclassOld='java.lang.Record']") is not None
+    if element.tag == "class":
+        item = element.get("fullyQualifiedName").replace("$", ".")
+    elif element.tag in ("method", "field"):
+        item += f".{element.get('name')}"
+    elif element.tag == "compatibilityChange" and "false" in (element.get("binaryCompatible"), element.get("sourceCompatible")):
+        yield f"{item}: {'removed' if element.get('type') == 'CLASS_REMOVED' else element.get('type')}"
     for child in element:
-        yield from incompatible_changes(child, path)
-
-
-def records(jar_list):
-    """Returns the components of each public record. A record pattern lists them all, but japicmp accepts a new one."""
-    classes = []
-    for path in jar_list.split(";"):
-        with ZipFile(path) as jar:
-            classes += [f"jar:file:{path}!/{name}" for name in jar.namelist() if name.endswith(".class")]
-    listing = run("javap", "-private", *classes).stdout
-    found = re.findall(r"^public final class (\S+) extends java\.lang\.Record(.*?)^}", listing, re.MULTILINE | re.DOTALL)
-    return {name: ", ".join(re.findall(r"private final (.+);", body)) for name, body in found}
+        if not (is_record and child.tag == "constructors"):
+            yield from incompatible_changes(child, item)
 
 
 def breaks(old_jars, tree):
-    new_jars = jars(tree)
     report = tree / "japicmp.xml"
     # The missing classes are those of Spring and ShedLock.
-    run(*JAPICMP, "--old", old_jars, "--new", new_jars, "--ignore-missing-classes", "--xml-file", report)
-    return [*incompatible_changes(ElementTree.parse(report).getroot()), *compare(records(old_jars), records(new_jars))]
+    run(*JAPICMP, "--old", old_jars, "--new", jars(tree), "--ignore-missing-classes", "--xml-file", report)
+    return list(incompatible_changes(ElementTree.parse(report).getroot()))
 
 
-@pytest.mark.parametrize("release", RELEASES[: RELEASES.index(FIRST_WITH_JAVA) + 1])
-def test_released_api_is_unchanged(released_jars, release, tmp_path):
-    assert_compatible("java", release, breaks(released_jars(release), copy(tmp_path, "bindings-java")))
+def test_released_api_is_unchanged(released_jars, steps, tmp_path):
+    assert_none(without_step(breaks(released_jars, copy(tmp_path, "bindings-java")), steps, "Java"))
 
 
-def test_breaks_are_reported(released_jars, tmp_path):
-    modules = extract(FIRST_WITH_JAVA, tmp_path) / "bindings-java"
-    edit(modules / "pom.xml", ("<module>quorlock-shedlock</module>", ""))
+def test_breaks_are_reported_and_records_may_grow(released_jars, tree):
+    modules = tree / "bindings-java"
+    edit(modules / "pom.xml", ("<module>quorlock-spring-boot-starter</module>", ""))
     edit(
         modules / "quorlock/src/main/java/quorlock/Client.java",
         ("public static String version()", "public static Object version()"),
@@ -72,14 +64,22 @@ def test_breaks_are_reported(released_jars, tmp_path):
     )
     edit(
         modules / "quorlock/src/main/java/quorlock/RunOnce.java",
-        ("Started(Lease lease) implements Begun {}", "Started(Lease lease, int more) implements Begun { public Started(Lease l) { this(l, 0); } }"),
+        ("@param lease the job's lease", "@param lease the job's lease\n * @param added a new component"),
+        ("Started(Lease lease) implements", "Started(Lease lease, int added) implements"),
+        ("new Started(new Lease(client, fields))", "new Started(new Lease(client, fields), 0)"),
     )
+    edit(modules / "quorlock/src/main/java/quorlock/Atomic.java", ("@param to ", "@param target "), ("long to)", "long target)"))
+    found = breaks(released_jars, tree)
     assert_reported(
-        breaks(released_jars(FIRST_WITH_JAVA), tmp_path),
-        "quorlock.shedlock.QuorlockLockProvider: CLASS_REMOVED",
-        "quorlock.Client version: METHOD_RETURN_TYPE_CHANGED",
-        "quorlock.Client jobRecordAsync: METHOD_REMOVED",
-        "quorlock.Client addresses: METHOD_RETURN_TYPE_GENERICS_CHANGED",
-        "quorlock.Client prometheus: METHOD_NOW_THROWS_CHECKED_EXCEPTION",
-        "quorlock.RunOnce$Started changed from `quorlock.Lease lease` to",
+        found,
+        "quorlock.spring.boot.WithLock: removed",
+        "quorlock.Client.version: METHOD_RETURN_TYPE_CHANGED",
+        "quorlock.Client.jobRecordAsync: METHOD_REMOVED",
+        "quorlock.Client.addresses: METHOD_RETURN_TYPE_GENERICS_CHANGED",
+        "quorlock.Client.prometheus: METHOD_NOW_THROWS_CHECKED_EXCEPTION",
+        "quorlock.Atomic.Balances.to: METHOD_REMOVED",
     )
+    step = "Java: use `quorlock.Client.version` or `quorlock.spring.boot.WithLock`"
+    left = {message.partition(": ")[0] for message in without_step(found, [step], "Java")}
+    assert "quorlock.Client.addresses" in left
+    assert not [item for item in left if re.match(r"quorlock\.(Client\.version|spring\.boot\.WithLock|RunOnce\.Started)\b", item)]

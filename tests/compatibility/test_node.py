@@ -2,12 +2,14 @@
 
 import functools
 import json
+import re
 import shutil
 from pathlib import Path
 
 import pytest
 
-from .releases import RELEASES, ROOT, assert_compatible, assert_reported, copy, edit, run
+from .breaks import assert_none, assert_reported, errors_without_step, with_source_lines, without_step
+from .releases import ROOT, copy, edit, run
 
 NODE_MODULES = ROOT / "bindings-node/node_modules"
 
@@ -19,10 +21,16 @@ def names(mode, tree):
     return found
 
 
+def removal(name, place):
+    """Turns a line of node_api.js into a break of an item such as `quorlock.Lease.confirm`."""
+    how, module, path, detail = re.search(r"(require|import)\('(.+?)'\)([^( ]*) ?(.*)", name).groups()
+    return f"{module}{path.replace('#', '.')}: {detail and f'{detail} '}removed from {place} of {how}"
+
+
 def name_breaks(release, tree):
     old = names("declared", release)
-    undeclared = [f"{name} is not declared" for name in old - names("declared", tree)]
-    return undeclared + [f"{name} does not exist at run time" for name in old - names("loaded", tree) if name.startswith("value ")]
+    undeclared = [removal(name, "the types") for name in old - names("declared", tree)]
+    return undeclared + [removal(name, "the result") for name in old - names("loaded", tree) if name.startswith("value ")]
 
 
 def copy_package(folder):
@@ -30,42 +38,45 @@ def copy_package(folder):
     return folder / "bindings-node"
 
 
-def type_breaks(releases, package):
-    """Compiles the type tests of the releases in a copy of the package. A single tsc run loads the drivers' types only once."""
-    for release in releases:
-        shutil.copytree(release / "bindings-node/tests/types", package / "tests" / release.name)
-    config = {"extends": "./tsconfig.json", "compilerOptions": {"skipLibCheck": True}, "files": [], "include": [path.name for path in releases]}
+def type_breaks(release, package):
+    """Compiles the release's type tests in a copy of the package."""
+    shutil.copytree(release / "bindings-node/tests/types", package / "tests/released")
+    config = {"extends": "./tsconfig.json", "compilerOptions": {"skipLibCheck": True}, "files": [], "include": ["released"]}
     (package / "tests/released.json").write_text(json.dumps(config))
     done = run(NODE_MODULES / ".bin/tsc", "-p", "tests/released.json", cwd=package, check=False)
     errors = [line for line in done.stdout.splitlines() if "error TS" in line]
     assert errors or done.returncode == 0, done.stdout + done.stderr
     # TS2578 is an unused @ts-expect-error. Accepting more programs than before is not a break.
-    return [error for error in errors if "TS2578" not in error]
+    return with_source_lines([error for error in errors if "TS2578" not in error], package)
 
 
-@pytest.mark.parametrize("release", [RELEASES[0], *(pytest.param(release, marks=pytest.mark.slow) for release in RELEASES[1:])])
-def test_released_names_are_declared_and_exist(released, release):
-    assert_compatible("node", release, name_breaks(released(release), ROOT))
+def test_released_names_are_declared_and_exist(release, steps):
+    assert_none(without_step(name_breaks(release, ROOT), steps, "Node.js"))
 
 
-def test_released_type_tests_compile(released, tmp_path):
-    assert type_breaks([released(release) for release in RELEASES], copy_package(tmp_path)) == []
+def test_released_type_tests_compile(release, steps, tmp_path):
+    assert_none(errors_without_step(type_breaks(release, copy_package(tmp_path)), steps, "Node.js"))
 
 
 @pytest.mark.slow
-def test_breaks_are_reported(released, tmp_path):
-    package, release = copy_package(tmp_path), released(RELEASES[0])
+def test_breaks_are_reported(release, tmp_path):
+    package = copy_package(tmp_path)
     edit(package / "index.d.ts", ("readonly fence: number", "readonly fence: string"), ("maxHold?:", "holdLimit?:"))
     edit(package / "index.d.ts", ("| 'QUORLOCK_BUSY'", "| 'QUORLOCK_HELD'"))
     edit(package / "telemetry.d.ts", ("uninstrument()", "uninstrument(all: boolean)"))
     edit(package / "index.mjs", (" RateLimit,", ""))
     edit(package / "index.js", ("module.exports =", "delete Lease.prototype.confirm\nmodule.exports ="))
-    assert_reported(type_breaks([release], package), "Type 'string' is not assignable to type 'number'", "'maxHold' does not exist")
+    errors, found = type_breaks(release, package), name_breaks(release, tmp_path)
+    assert_reported(errors, "Type 'string' is not assignable to type 'number'", "'maxHold' does not exist")
     assert_reported(
-        name_breaks(release, tmp_path),
-        "require('quorlock').LockOptions.maxHold is not declared",
-        "require('quorlock').QuorlockError.code 'QUORLOCK_BUSY' is not declared",
-        "require('quorlock/telemetry').uninstrument(0 arguments) is not declared",
-        "import('quorlock').RateLimit does not exist at run time",
-        "require('quorlock').Lease#confirm does not exist at run time",
+        found,
+        "quorlock.LockOptions.maxHold: removed from the types of require",
+        "quorlock.QuorlockError.code: 'QUORLOCK_BUSY' removed from the types of require",
+        "quorlock/telemetry.uninstrument: (0 arguments) removed from the types of require",
+        "quorlock.RateLimit: removed from the result of import",
+        "quorlock.Lease.confirm: removed from the result of require",
     )
+    steps = ["Node.js: set `quorlock.LockOptions.maxHold`, or call `quorlock.Lease.confirm`"]
+    left = "\n".join(without_step(found, steps, "Node.js") + errors_without_step(errors, steps, "Node.js"))
+    assert "quorlock.Lease.confirm" not in left and "'maxHold' does not exist" not in left
+    assert "quorlock.RateLimit: removed" in left and "Type 'string' is not assignable to type 'number'" in left

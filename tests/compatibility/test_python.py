@@ -1,14 +1,16 @@
-"""The Python API: griffe compares the package and its stubs, and mypy checks the released typing samples."""
+"""The Python API: griffe compares the package and its stubs, and mypy checks the released typing sample."""
 
 import functools
 import os
+import re
 import shutil
 import sys
 
 import griffe
 import pytest
 
-from .releases import RELEASES, ROOT, assert_compatible, assert_reported, compare, edit, extract, run
+from .breaks import assert_none, assert_reported, compare, errors_without_step, with_source_lines, without_step
+from .releases import ROOT, edit, run
 
 SOURCES = "bindings-python/python"
 
@@ -32,7 +34,9 @@ def drop_catch_alls(parent):
 def details(package):
     """Returns what griffe does not compare: error kinds, whether a method is async, and the fields that a named tuple unpacks to."""
     found = {}
-    for name, exported in package.classes.items():
+    for exported in package.classes.values():
+        name = exported.path
+        found[name] = "class"
         for base in [exported, *exported.mro()]:
             if "NamedTuple" in map(str, base.bases):
                 found[name] = ", ".join(field.name for field in base.attributes.values() if "property" not in field.labels)
@@ -44,24 +48,30 @@ def details(package):
     return found
 
 
+def public_path(member):
+    """Returns a member's path without the private modules that define it."""
+    return re.sub(r"\._[a-z]\w*(?=\.)", "", member.path)
+
+
 def breaks(release, tree):
     old, new = load(release), load(tree)
     changes = griffe.find_breaking_changes(old, new)
-    found = [f"{change.obj.path}: {change.kind.value}: {getattr(change.old_value, 'name', change.old_value)}" for change in changes]
+    found = [f"{public_path(change.obj)}: {change.kind.value}: {getattr(change.old_value, 'name', change.old_value)}" for change in changes]
     return found + compare(details(old), details(new))
 
 
-def type_breaks(releases, tree, folder):
+def type_breaks(release, tree, folder):
     """griffe does not compare annotations."""
-    samples = [shutil.copy(release / "bindings-python/tests/typing_sample.py", folder / f"sample_{release.name}.py") for release in releases]
+    sample = shutil.copy(release / "bindings-python/tests/typing_sample.py", folder)
     flags = ["--strict", "--no-warn-unused-ignores", "--follow-imports=silent"]
-    done = run(sys.executable, "-m", "mypy", *flags, *samples, cwd=folder, env=os.environ | {"MYPYPATH": str(tree / SOURCES)}, check=False)
-    return (done.stdout + done.stderr).splitlines() if done.returncode else []
+    done = run(sys.executable, "-m", "mypy", *flags, sample, cwd=folder, env=os.environ | {"MYPYPATH": str(tree / SOURCES)}, check=False)
+    errors = [line for line in done.stdout.splitlines() if ": error: " in line]
+    assert errors or done.returncode == 0, done.stdout + done.stderr
+    return with_source_lines(errors, folder)
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_released_api_is_unchanged(released, release):
-    assert_compatible("python", release, breaks(released(release), ROOT))
+def test_released_api_is_unchanged(release, steps):
+    assert_none(without_step(breaks(release, ROOT), steps, "Python"))
 
 
 def definitions(module):
@@ -76,19 +86,18 @@ def definitions(module):
     return found
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_public_names_keep_the_module_that_pickles_refer_to(released, release):
-    assert_compatible("pickle", release, compare(definitions(load(released(release))), definitions(load(ROOT))))
+def test_public_names_keep_the_module_that_pickles_refer_to(release, steps):
+    assert_none(without_step(compare(definitions(load(release)), definitions(load(ROOT))), steps, "Python"))
 
 
 @pytest.mark.slow
-def test_released_typing_samples_pass_mypy(released, tmp_path):
-    assert type_breaks([released(release) for release in RELEASES], ROOT, tmp_path) == []
+def test_released_typing_sample_passes_mypy(release, steps, tmp_path):
+    assert_none(errors_without_step(type_breaks(release, ROOT, tmp_path), steps, "Python"))
 
 
 @pytest.mark.slow
-def test_breaks_are_reported(released, tmp_path):
-    release, package = released("6549c9c"), extract("6549c9c", tmp_path) / SOURCES / "quorlock"
+def test_breaks_are_reported(release, tree, tmp_path):
+    package = tree / SOURCES / "quorlock"
     edit(package / "__init__.py", ("    DeadlockError,\n", ""), ('    "DeadlockError",\n', ""))
     edit(
         package / "_sync_lock.py", ("def confirm(", "def verify("), ("ttl: Duration | None = None) -> float", "time: Duration | None = None) -> str")
@@ -99,17 +108,23 @@ def test_breaks_are_reported(released, tmp_path):
     edit(package / "_errors.py", ('kind = "busy"', 'kind = "held"'), ("QuorlockError, ConnectionError", "QuorlockError"))
     edit(package / "_info.py", ("    pid: int | None\n", "    pid: int | None\n    user: str\n"))
     edit(package / "_quorlock.pyi", ("VERSION: str", "def VERSION() -> str: ..."))
+    found = breaks(release, tree)
     assert_reported(
-        breaks(release, tmp_path),
-        "DeadlockError: Public object was removed",
-        ".Lease.confirm: Public object was removed",
-        ".Lease.extend: Parameter was removed: ttl",
-        ".AsyncLease.extend: Parameter is now required: ttl",
-        "LockBusyError.kind changed from `'busy'` to `'held'`",
-        ".Client.lock: Parameter was removed: max_hold",
-        "AsyncLease.confirm changed from `async def` to `def`",
-        "UnavailableError: Base class was removed",
-        "Holder changed from `host, pid, language",
-        "VERSION: Public object points to a different kind of object",
+        found,
+        "quorlock.DeadlockError: Public object was removed",
+        "quorlock.Lease.confirm: Public object was removed",
+        "quorlock.Lease.extend: Parameter was removed: ttl",
+        "quorlock.AsyncLease.extend: Parameter is now required: ttl",
+        "quorlock.LockBusyError.kind: changed from `'busy'` to `'held'`",
+        "quorlock.Client.lock: Parameter was removed: max_hold",
+        "quorlock.AsyncLease.confirm: changed from `async def` to `def`",
+        "quorlock.UnavailableError: Base class was removed",
+        "quorlock.Holder: changed from `host, pid, language",
+        "quorlock.VERSION: Public object points to a different kind of object",
     )
-    assert_reported(type_breaks([release], tmp_path, tmp_path), 'Unsupported operand types for + ("float" and "str")')
+    step = "Python: catch `quorlock.DeadlockError`, or call `quorlock.Lease.extend`"
+    left = "\n".join(without_step(found, [step], "Python"))
+    assert "DeadlockError" not in left and ".Lease.extend" not in left and "quorlock.AsyncLease.extend" in left
+    errors, operands = type_breaks(release, tree, tmp_path), 'Unsupported operand types for + ("float" and "str")'
+    assert_reported(errors, operands)
+    assert operands not in "".join(errors_without_step(errors, [step], "Python"))

@@ -1,22 +1,20 @@
-"""The Rust API, including `#[doc(hidden)]` items: cargo-semver-checks, and what it does not compare, such as types."""
+"""The Rust API without its `#[doc(hidden)]` items: cargo-semver-checks, and what it does not compare, such as types."""
 
 import functools
 import json
 import os
 import re
 import tomllib
-from copy import deepcopy
 
 import pytest
 
-from .releases import RELEASES, ROOT, assert_compatible, assert_reported, compare, edit, extract, run
+from .breaks import assert_none, assert_reported, compare, without_step
+from .releases import ROOT, edit, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
 # A build folder of its own, because RUSTC_BOOTSTRAP makes cargo rebuild some dependencies.
 BUILD = ROOT / "target/compatibility"
-# What `bridge` gained after this release is unstable.
-LAST_WITH_STABLE_BRIDGE = "ad2fd6ce"
 SYNTAX = {
     "borrowed_ref": "&{}",
     "raw_pointer": "*{}",
@@ -34,32 +32,37 @@ def features(tree):
 
 @functools.cache
 def rustdoc(tree):
-    """Returns the crate's rustdoc JSON, in which nothing is hidden."""
+    """Returns the crate's rustdoc JSON, which omits the hidden items."""
     output = BUILD / "doc/quorlock.json"
     # All trees share this file, so cargo must not consider it up to date.
     output.unlink(missing_ok=True)
     # `tls` has the same API as `tls-ring`, and takes a minute longer to compile.
     selected = [name for name in features(tree) if name not in ("default", "tls")]
     command = "cargo rustdoc --quiet --locked -p quorlock --lib --no-default-features -Zunstable-options --output-format json".split()
-    flags = ["--features", ",".join(selected), "--", "--document-private-items", "--document-hidden-items", "--cap-lints", "allow"]
+    flags = ["--features", ",".join(selected), "--", "--document-private-items", "--cap-lints", "allow"]
     run(*command, *flags, cwd=tree, env=os.environ | {"RUSTC_BOOTSTRAP": "1", "CARGO_TARGET_DIR": str(BUILD), "CARGO_PROFILE_DEV_DEBUG": "0"})
-    crate = json.loads(output.read_text())
-    for item in crate["index"].values():
-        item["attrs"] = [attribute for attribute in item["attrs"] if attribute != {"other": "#[doc(hidden)]"}]
-    # `memory_parts` was never documented. It exposes the in-memory engine's internals to this repository's own tests.
-    return without(crate, "memory_parts")
+    return json.loads(output.read_text())
 
 
 def name_of(item):
     return item["name"] or item["inner"]["use"]["name"]
 
 
-def without(crate, name):
-    """Returns the crate without one of its top-level items."""
-    root = deepcopy(crate["index"][str(crate["root"])])
-    module = root["inner"]["module"]
-    module["items"] = [id for id in module["items"] if name_of(crate["index"][str(id)]) != name]
-    return crate | {"index": crate["index"] | {str(crate["root"]): root}}
+def reported_item(line, *crates):
+    """Returns the full name of the item in a line of cargo-semver-checks, which has only a short name and a place in the source."""
+    words = re.findall(r"\w+", re.sub(r"\S+\.rs:\d+", "", line))
+    paths = [
+        path
+        for crate in crates
+        for path, item in public_items(crate).items()
+        if (span := item["span"]) and re.search(rf"{re.escape(span['filename'])}:{span['begin'][0]}\b", line) and path.split("::")[-1] in words
+    ]
+    return max(paths, key=len, default=line.strip())
+
+
+def is_options(path, item, crate):
+    """Programs end a literal of an options struct with `..Default::default()`, so it may gain public fields."""
+    return path.endswith("Options") and any(block["trait"] and block["trait"]["path"] == "Default" for block in impls(crate, item))
 
 
 def semver_breaks(old, new, folder):
@@ -70,7 +73,9 @@ def semver_breaks(old, new, folder):
     done = run(os.environ["QUORLOCK_SEMVER_CHECKS"], *arguments, cwd=folder, check=False)
     failures = re.findall(r"^--- failure (\w+):.*?^Failed in:\n(.*?)(?:\n\n|\Z)", done.stdout, re.M | re.S)
     assert failures or done.returncode == 0, done.stdout + done.stderr
-    return [f"{lint}: {line.strip()}" for lint, lines in failures for line in lines.splitlines()]
+    found = [(reported_item(line, old, new), lint, line.strip()) for lint, lines in failures for line in lines.splitlines()]
+    options = tuple(f"{path}::" for path, item in public_items(old).items() if is_options(path, item, old))
+    return [f"{item}: {lint}: {line}" for item, lint, line in found if not (lint == "constructible_struct_adds_field" and item.startswith(options))]
 
 
 def public_items(crate):
@@ -122,7 +127,7 @@ def impls(crate, item):
 
 
 def signatures(crate, released_paths):
-    """Returns the type of each public function, field, constant and alias, and lists the trait implementations."""
+    """Returns the type of each public function, field, constant and alias, and lists the other items and the trait implementations."""
     items = public_items(crate)
     # A renamed type keeps the name that the release exported.
     names = {item["id"]: path.removeprefix("quorlock::") for path, item in sorted(items.items()) if path in released_paths}
@@ -151,80 +156,78 @@ def signatures(crate, released_paths):
             found[path] = show(inner)
         elif kind in ("constant", "assoc_const", "static", "type_alias"):
             found[path] = show(inner["type"])
+        else:
+            found[path] = kind
         for block in impls(crate, item):
             if block["trait"]:
-                found[f"impl {show(block['trait'])} for {show(block['for'])}"] = "impl"
+                found[f"{path}: impl {show(block['trait'])} for {show(block['for'])}"] = "impl"
     return found
 
 
-def breaks(release, tree, folder, *, stable_bridge=True):
+def breaks(release, tree, folder):
     old, new = rustdoc(release), rustdoc(tree)
-    if not stable_bridge:
-        old = without(old, "bridge")
     paths = public_items(old)
-    removed_features = [f"the feature {name} was removed" for name in features(release) if name not in features(tree) and name[0] != "_"]
+    removed_features = [f"quorlock/{name}: removed" for name in features(release) if name not in features(tree) and name[0] != "_"]
     return semver_breaks(old, new, folder) + compare(signatures(old, paths), signatures(new, paths)) + removed_features
 
 
 def new_exhaustive_types(release, tree):
-    old, crate = public_items(rustdoc(release)), without(rustdoc(tree), "bridge")
+    old, crate = public_items(rustdoc(release)), rustdoc(tree)
     items = public_items(crate)
     released_ids = {item["id"] for path, item in items.items() if path in old}
 
-    def has_public_fields(item):
-        return "struct" in item["inner"] and any("struct_field" in child["inner"] for child in children(crate, item))
+    def is_closed(path, item):
+        has_public_fields = "struct" in item["inner"] and any("struct_field" in child["inner"] for child in children(crate, item))
+        return ("enum" in item["inner"] or has_public_fields) and "non_exhaustive" not in item["attrs"] and not is_options(path, item, crate)
 
-    return [
-        f"{path} must be #[non_exhaustive]"
-        for path, item in items.items()
-        if item["id"] not in released_ids and ("enum" in item["inner"] or has_public_fields(item)) and "non_exhaustive" not in item["attrs"]
-    ]
+    return [f"{path} must be #[non_exhaustive]" for path, item in items.items() if item["id"] not in released_ids and is_closed(path, item)]
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_released_api_is_unchanged(released, release, tmp_path):
-    stable_bridge = RELEASES.index(release) >= RELEASES.index(LAST_WITH_STABLE_BRIDGE)
-    assert_compatible("rust", release, breaks(released(release), ROOT, tmp_path, stable_bridge=stable_bridge))
+def test_released_api_is_unchanged(release, steps, tmp_path):
+    assert_none(without_step(breaks(release, ROOT, tmp_path), steps))
 
 
-def test_new_enums_and_structs_with_public_fields_are_non_exhaustive(released):
-    assert new_exhaustive_types(released("6549c9c"), ROOT) == []
+def test_new_enums_and_structs_with_public_fields_can_grow(release):
+    assert new_exhaustive_types(release, ROOT) == []
 
 
-def test_breaks_are_reported_and_hiding_is_allowed(released, tmp_path):
-    release, source = released("6549c9c"), extract("6549c9c", tmp_path) / "core/src"
+def test_breaks_are_reported_but_not_hidden_items_or_new_options(release, tree):
+    source = tree / "core/src"
     # rustdoc does not type-check function bodies, so the callers can stay as they are.
     edit(source.parent / "Cargo.toml", ('default = ["tls"]', ""))
     edit(
         source / "options/mod.rs",
         ("pub struct LockOptions {", "pub struct LockOptions { pub priority: u8,"),
+        ("pub struct ClientOptions {", "pub struct ClientOptions { secret: u8,"),
         ("pub enum Wait {", "pub enum Wait { Never,"),
         ("impl From<Duration> for Wait", "#[cfg(any())] impl From<Duration> for Wait"),
-        ("pub enum Unit {", "#[deprecated] pub enum Unit {"),
     )
     edit(source / "bridge.rs", ("pub fn keep_until_exit(", "pub(crate) fn keep_until_exit("), ("(signal: i32)", "(signal: i64)"))
-    edit(source / "log.rs", ("pub message: String", "pub message: Box<str>"), ("pub fn flush()", "pub fn flush(_all: bool)"))
+    edit(source / "lease/handle/loss.rs", ("pub async fn ended(", "pub(crate) async fn ended("))
+    edit(source / "primitives/semaphore.rs", ("pub fn permits(", "pub(crate) fn permits("))
+    edit(source / "primitives/lock.rs", ("pub fn name(&self)", "pub fn name(&self, _full: bool)"))
+    edit(source / "error/mod.rs", ("pub struct ServerReport {", "pub struct ServerReport { pub added: u8,"))
+    edit(source / "error/mod.rs", ("pub cause: String", "pub cause: Box<str>"))
     new_types = "pub enum NewEnum { A } pub struct NewStruct { pub a: u8 } #[non_exhaustive] pub enum Open { A } pub struct Opaque(u8);"
-    edit(
-        source / "lib.rs",
-        ("pub mod bridge;", "#[doc(hidden)] pub mod bridge;"),
-        ("pub mod log;", f"#[doc(hidden)] pub mod log; {new_types}"),
-        ("pub use primitives::run_once::", "#[doc(hidden)] pub use primitives::run_once::"),
-    )
+    new_types += "#[derive(Default)] pub struct NewOptions { pub a: u8 } #[doc(hidden)] pub enum Hidden { A }"
+    edit(source / "lib.rs", ("pub mod limits;", f"pub mod limits; {new_types}"))
+    edit(source / "lib.rs", ("pub use primitives::leader_watch", "#[doc(hidden)] pub use primitives::leader_watch"))
     expected = [
-        "constructible_struct_adds_field: field LockOptions.priority",
-        "enum_variant_added: variant Wait:Never",
-        "function_missing: function quorlock::bridge::keep_until_exit",
-        "function_parameter_count_changed: quorlock::log::flush",
-        "quorlock::bridge::keep_until_exit was removed",
-        "quorlock::bridge::take_over_signal changed",
-        "quorlock::log::flush changed",
-        "quorlock::log::Event::message changed from `String` to `Box<str>`",
-        "impl From<Duration> for Wait was removed",
-        "the feature default was removed",
+        "quorlock::ClientOptions: constructible_struct_adds_private_field",
+        "quorlock::ServerReport::added: constructible_struct_adds_field",
+        "quorlock::ServerReport::cause: changed from `String` to `Box<str>`",
+        "quorlock::Wait::Never: enum_variant_added",
+        "quorlock::Wait: impl From<Duration> for Wait: removed",
+        "quorlock::Semaphore::permits: inherent_method_missing",
+        "quorlock::Semaphore::permits: removed",
+        "quorlock::Lock::name: method_parameter_count_changed",
+        "quorlock::Lock::name: changed",
+        "quorlock/default: removed",
     ]
-    found = breaks(release, tmp_path, tmp_path)
+    found = breaks(release, tree, tree)
+    assert_reported(found, "quorlock::LeaderWatch: struct_missing", "quorlock::LeaderWatch: removed")
+    found = without_step(found, ["Name the type `quorlock::LeaderWatch`"])
     assert_reported(found, *expected)
     assert len(found) == len(expected), found
-    assert sorted(breaks(release, tmp_path, tmp_path, stable_bridge=False)) == sorted(message for message in found if "::bridge::" not in message)
-    assert sorted(new_exhaustive_types(release, tmp_path)) == [f"quorlock::{name} must be #[non_exhaustive]" for name in ["NewEnum", "NewStruct"]]
+    assert without_step(found, [f"Use `{message.partition(': ')[0]}`" for message in expected]) == []
+    assert sorted(new_exhaustive_types(release, tree)) == [f"quorlock::{name} must be #[non_exhaustive]" for name in ["NewEnum", "NewStruct"]]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from project import BUILD, OLDEST, Project, copy_compiled_dependencies
 from rehearsal import NEW_NODE, NODE_MODULES, VERSION, WORK, Rehearsal, run, search_path
-from releases import RELEASES, extract
+from releases import LAST_RELEASE, extract
 
 DIST = BUILD / "dist/ci"
 
@@ -17,9 +17,9 @@ DIST = BUILD / "dist/ci"
 @pytest.fixture(scope="module")
 def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder with the wheel and the npm tarball of the last release, which are built only once."""
-    kept = WORK / "earlier" / RELEASES[0]
+    kept = WORK / "earlier" / LAST_RELEASE
     if not kept.exists():
-        tree = extract(RELEASES[0], tmp_path_factory.mktemp("last-release"))
+        tree = extract(LAST_RELEASE, tmp_path_factory.mktemp("last-release"))
         copy_compiled_dependencies(tree / "target")
         env = {name: value for name, value in os.environ.items() if name not in ("CARGO_TARGET_DIR", "MAKEFLAGS")}
         run("make", "PROFILE=ci", "wheel", "npm", cwd=tree, env=env | {"PATH": search_path(OLDEST / "rust/bin", env["PATH"])})
