@@ -25,7 +25,7 @@ endef
 LAST_INSTALLATION := $(wildcard $(HOME)/.m2/repository/quorlock/quorlock/maven-metadata-local.xml)
 
 .PHONY: jar setup-jar
-setup-jar: ## install and check only what the jars need (internal)
+setup-jar: ## install and check only what the jars need
 	@tools/setup.sh compilers rust java
 	@tools/setup.sh maven # separately, because the line above may install it
 
@@ -51,7 +51,7 @@ java-packages: setup-java ## pack the jars, sources and POMs, with the libraries
 lint-java: test-java-lint ## lint the Java package with clippy, Error Prone and NullAway
 	cargo clippy --quiet --profile ci -p quorlock-java -- -D warnings
 
-test-java-lint: setup-java ## the part of lint-java that `make lint` lacks (internal)
+test-java-lint: setup-java ## the part of lint-java that `make lint` lacks
 	$(QUIET_MAVEN) -Plint,tests test-compile
 	@echo; echo "ok Error Prone and NullAway" # Maven does not end its last line
 

@@ -37,7 +37,7 @@ lint-node: bindings-node/node_modules/.made ## lint and type-check the JavaScrip
 	cd bindings-node && npm run --silent lint
 
 .PHONY: lint-scripts
-lint-scripts: setup-lint ## lint the Lua and shell scripts that are newer than their linters (internal)
+lint-scripts: setup-lint ## lint the Lua and shell scripts that are newer than their linters
 	$(REQUIRE_GIT)
 	$(PYTHON) tools/lint_scripts.py
 	$(PYTHON) tests/script_linters.py

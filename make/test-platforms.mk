@@ -1,13 +1,11 @@
 # Tests on other operating systems, processors and language runtimes.
 
-.PHONY: check-platforms
-check-platforms: test-platforms test-windows-build ## check that the core and the bindings compile for macOS and Windows
 .PHONY: test-platforms
 test-platforms: setup-build ## check that the core and the bindings compile for other systems
 	tools/platforms.sh
 
 .PHONY: test-first-run
-test-first-run: setup-redis setup-sqlite $(TARGET)/test-python/.$(PROFILE) ## run set-up, the demo and the install with only the programs that a Mac has (internal)
+test-first-run: setup-redis setup-sqlite $(TARGET)/test-python/.$(PROFILE) ## run set-up, the demo and the install with only the programs that a Mac has
 	$(PYTEST) -n 0 tests/platforms/test_first_run.py
 
 # The packages of `make linux`, in one directory for each platform.

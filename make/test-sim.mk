@@ -59,7 +59,7 @@ test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) o
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 700000001 2
 
 .PHONY: test-mutants-build
-test-mutants-build: setup-build ## check that the mutated copy of the core compiles (internal)
+test-mutants-build: setup-build ## check that the mutated copy of the core compiles
 	$(PYTHON) tests/sim/mutants.py --compiles
 
 .PHONY: mutants
