@@ -102,6 +102,24 @@ static void a_repeated_zookeeper_scheme_is_logged(void) {
     CHECK(count == 1);
 }
 
+static void count_escaped_names(void *count, int level, const char *message) {
+    *(int *)count += level == QUORLOCK_LOG_WARN && strstr(message, "lock broken name=a\\nforged\\u{1b}[2J ");
+}
+
+static void a_name_is_escaped_in_the_log(void) {
+    int count = 0;
+    uint64_t fence;
+    const char *name = "a\nforged\033[2J";
+    GIVES(OK, quorlock_set_log(count_escaped_names, &count));
+    quorlock_client *client = client_with("memory://log-text", NULL);
+    quorlock_lease *lease = take(client, name, lock_options(30000, LIMIT_MS));
+    GIVES(OK, quorlock_client_break_lock(client, name, &fence));
+    quorlock_lease_free(lease);
+    quorlock_client_free(client);
+    GIVES(OK, quorlock_set_log(NULL, NULL));
+    CHECK(count == 1);
+}
+
 int main(int argc, char **argv) {
     static const test_case cases[] = {
         CASE(status_lists_holders_and_waiters_with_their_languages),
@@ -109,6 +127,7 @@ int main(int argc, char **argv) {
         CASE(rate_limit_calls_are_counted),
         CASE(a_malformed_language_is_refused),
         CASE(a_repeated_zookeeper_scheme_is_logged),
+        CASE(a_name_is_escaped_in_the_log),
     };
     return RUN_CASES(argc, argv);
 }

@@ -21,6 +21,7 @@ pub fn invoke(mut args: Args) -> Result<Value> {
             Value::Null
         }
         "events.forwardLogs" => args.get("debug").map(events::forward_logs)?.into(),
+        "events.oneLine" => bridge::one_line(&args.get::<String>("text")?).into(),
         "exit" => args.get::<Vec<u64>>("threads").map(bridge::end_host_threads)?.into(),
         "client.create" => client::create(args)?,
         "client.closed" => args.object::<quorlock::Client>()?.closed().into(),

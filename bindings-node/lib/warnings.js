@@ -1,5 +1,6 @@
 'use strict'
 // Where warnings and errors go when nobody subscribes to their diagnostics channel.
+const native = require('./native.js')
 
 const REPEAT_AFTER_MS = 60_000
 const MAX_REMEMBERED = 1000
@@ -18,7 +19,7 @@ function emitWarning(message, fields) {
   if (emitted.size >= MAX_REMEMBERED) emitted.clear()
   emitted.set(key, now)
   const details = Object.entries(fields).map(([name, value]) => ` ${name}=${JSON.stringify(value)}`)
-  process.emitWarning(message + details.join(''), 'QuorlockWarning')
+  process.emitWarning(native.oneLine(message + details.join('')), 'QuorlockWarning')
 }
 
 module.exports = { emitWarning }

@@ -7,7 +7,7 @@ use crate::wake::Wake;
 use napi::bindgen_prelude::{FnArgs, Function};
 use napi::{Env, Error, bindgen_prelude::External};
 use napi_derive::napi;
-use quorlock::bridge::camel_case_options;
+use quorlock::bridge::{self, camel_case_options};
 use quorlock::log::{self, Event, Level};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Once, PoisonError, Weak, mpsc};
@@ -65,4 +65,10 @@ fn channel(level: Level) -> &'static str {
         Level::Warn => "warn",
         Level::Error => "error",
     }
+}
+
+/// Escapes what could break or reorder a line of a log.
+#[napi]
+pub fn one_line(text: String) -> String {
+    bridge::one_line(&text)
 }

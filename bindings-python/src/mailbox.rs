@@ -65,8 +65,8 @@ impl Inbox {
     }
 }
 
-/// A log event: its Python level, its message and its fields.
-type Record = (i32, String, Vec<(&'static str, String)>);
+/// A log event: its Python level, its message, its whole line and its raw fields.
+type Record = (i32, String, String, Vec<(&'static str, String)>);
 
 /// The inbox of one thread in one process. In a forked child, it counts as closed and empty.
 #[pyclass(frozen, module = "quorlock._quorlock")]
@@ -116,7 +116,7 @@ impl Mailbox {
         if self.inherited() {
             return None;
         }
-        let Contents { events, missed, wakes, closed } = py.detach(|| {
+        let Contents { mut events, missed, wakes, closed } = py.detach(|| {
             let mut contents = self.inbox.contents();
             while contents.events.is_empty() && contents.wakes.is_empty() && !contents.closed {
                 contents = self.inbox.ready.wait(contents).unwrap_or_else(PoisonError::into_inner);
@@ -127,15 +127,15 @@ impl Mailbox {
         if closed && events.is_empty() && wakes.is_empty() {
             return None;
         }
-        let mut records: Vec<Record> = events.into_iter().map(|e| (e.level as i32 * 10, e.message, e.fields)).collect();
         if missed > 0 {
-            records.push((
-                30,
-                format!("{missed} more events were not logged: the log handler is too slow"),
-                Vec::new(),
-            ));
+            let message = format!("{missed} more events were not logged: the log handler is too slow");
+            events.push(Event { level: Level::Warn, message, fields: Vec::new() });
         }
-        Some((records, wakes))
+        let to_record = |event: Event| {
+            let line = event.to_string();
+            (event.level as i32 * 10, event.message, line, event.fields)
+        };
+        Some((events.into_iter().map(to_record).collect(), wakes))
     }
 
     /// Closes the mailbox. `fetch` returns what is still queued, and then `None`.

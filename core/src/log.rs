@@ -1,5 +1,6 @@
 //! Log hooks for language bindings. In Rust, use the `tracing` crate instead; the target is `quorlock`.
 
+use crate::error::text::one_line;
 use crate::runtime::events::{self, HOOK_IS_NONBLOCKING, HOOK_RANK};
 use crate::runtime::{PerProcess, ProcessLocal, callback_threads};
 use std::fmt::{self, Debug, Write};
@@ -24,7 +25,7 @@ pub enum Level {
     Error = 4,
 }
 
-/// A log event.
+/// A log event. `Display` writes it as one line, with its fields escaped.
 #[derive(Debug, Clone)]
 pub struct Event {
     /// The severity.
@@ -41,7 +42,8 @@ impl fmt::Display for Event {
         f.write_str(&self.message)?;
         // A connection failure has its server and cause in the message.
         let is_repeated = |key: &str, value: &str| matches!(key, "server" | "cause") && self.message.contains(value);
-        for (key, value) in self.fields.iter().filter(|(key, value)| !is_repeated(key, value)) {
+        let fields = self.fields.iter().map(|(key, value)| (key, one_line(value)));
+        for (key, value) in fields.filter(|(key, value)| !is_repeated(key, value)) {
             write!(f, " {key}={value}")?;
         }
         Ok(())

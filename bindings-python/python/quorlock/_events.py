@@ -132,15 +132,13 @@ def _run(mailbox: Mailbox) -> None:
                 end_handler()
 
 
-def _tell(level: int, message: str, fields: list[tuple[str, str]]) -> None:
+def _tell(level: int, message: str, line: str, fields: list[tuple[str, str]]) -> None:
     if message == "ended" and (observer := _observer.current) is not None:
         try:
             observer.ended(dict(fields))
         except Exception:
             _logger.exception("telemetry has failed")
-    # A connection failure has its server and cause in the message.
-    values = "".join(f" {key}={value}" for key, value in fields if key not in ("server", "cause") or value not in message)
-    _logger.log(level, "%s%s", message, values, extra={"quorlock": dict(fields)})
+    _logger.log(level, "%s", line, extra={"quorlock": dict(fields)})
 
 
 def _forked() -> None:

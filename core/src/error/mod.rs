@@ -8,11 +8,13 @@ pub(crate) mod mask;
 pub(crate) mod option_names;
 mod source;
 pub(crate) mod summary;
+pub(crate) mod text;
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
+pub(crate) use text::{excerpt, truncate_middle};
 
 /// The category of an [`Error`], which determines how to handle it.
 ///
@@ -380,27 +382,6 @@ impl Error {
     }
 }
 
-/// The maximum number of characters that a message quotes from an input.
-const MAX_QUOTED: usize = 200;
-
-/// Returns the first line of `input`, truncated to [`MAX_QUOTED`] characters. An ellipsis marks the cut.
-pub(crate) fn excerpt(input: impl fmt::Display) -> String {
-    let text = input.to_string();
-    match text.char_indices().enumerate().find(|(count, (_, c))| *count == MAX_QUOTED || matches!(c, '\n' | '\r')) {
-        Some((_, (end, _))) => format!("{}…", &text[..end]),
-        None => text,
-    }
-}
-
-/// Keeps the first and the last [`MAX_QUOTED`] characters of a server's message, because the reason may precede or follow a long quote.
-pub(crate) fn truncate_middle(text: String) -> String {
-    let mut starts = text.char_indices().map(|(start, _)| start);
-    match (starts.nth(MAX_QUOTED), starts.nth_back(MAX_QUOTED - 1)) {
-        (Some(head), Some(tail)) => format!("{}…{}", &text[..head], &text[tail..]),
-        _ => text,
-    }
-}
-
 /// Formats a measured time: `3 ms`, `1.0 s`.
 pub(crate) fn format_elapsed(time: Duration) -> String {
     match time.as_millis() {
@@ -442,7 +423,8 @@ impl Error {
         if let Some(outcome) = d.transaction_outcome.filter(|it| *it != TransactionOutcome::Unknown) {
             text += &format!("; its last fenced transaction was {}", outcome.name());
         }
-        text
+        // A server's cause can quote a key.
+        text::one_line(&text)
     }
 }
 

@@ -24,9 +24,11 @@ pub(crate) static HOOK_RANK: AtomicI32 = AtomicI32::new(0);
 pub(crate) static HOOK_IS_NONBLOCKING: AtomicBool = AtomicBool::new(false);
 
 /// Logs an event with the target `quorlock`. Fields are written as for `tracing`: `name`, `%name`, `name = value` or `name = %value`.
+///
+/// A `%` field is recorded as a string, which a subscriber escapes. It prints the message as it is, so that is escaped here.
 macro_rules! event {
     ($level:ident [$($copies:tt)*] [$($fields:tt)*] $name:ident = %$value:expr, $($rest:tt)+) => {
-        $crate::runtime::events::event!($level [$($copies)* let copy = $value.to_string();] [$($fields)* $name = %copy,] $($rest)+)
+        $crate::runtime::events::event!($level [$($copies)* let copy = $value.to_string();] [$($fields)* $name = copy,] $($rest)+)
     };
     ($level:ident [$($copies:tt)*] [$($fields:tt)*] $name:ident = $value:expr, $($rest:tt)+) => {
         $crate::runtime::events::event!($level [$($copies)* let copy = $value.to_owned();] [$($fields)* $name = copy,] $($rest)+)
@@ -40,7 +42,8 @@ macro_rules! event {
     ($level:ident [$($copies:tt)*] [$($fields:tt)*] $message:literal) => {
         if $crate::runtime::events::enabled(tracing::Level::$level) {
             $($copies)*
-            let emit = move || tracing::event!(target: "quorlock", tracing::Level::$level, $($fields)* $message);
+            let message = $crate::error::text::one_line(&format!($message));
+            let emit = move || tracing::event!(target: "quorlock", tracing::Level::$level, $($fields)* "{message}");
             $crate::runtime::events::enqueue(tracing::Level::$level, emit);
         }
     };

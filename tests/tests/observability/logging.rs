@@ -1,27 +1,37 @@
 //! Log events and `tracing` spans.
 
-use crate::support::client_of;
 use crate::support::locks::hold;
+use crate::support::{HANG_LIMIT, client_of};
 use quorlock::blocking::Client;
 use quorlock::log;
 use quorlock_tests::{Server, events, in_subprocess};
+use std::fmt::Debug;
 use std::sync::mpsc;
+use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
-struct Spans(mpsc::Sender<String>);
+/// Formats spans, or else events, as `tracing-subscriber` does: every value with `Debug`.
+struct Lines {
+    of_spans: bool,
+    sender: mpsc::Sender<String>,
+}
 
-impl Subscriber for Spans {
+impl Subscriber for Lines {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_span()
+        metadata.is_span() == self.of_spans
     }
     fn new_span(&self, span: &Attributes<'_>) -> Id {
-        self.0.send(format!("{} {}", span.metadata().name(), span.values())).unwrap();
+        self.sender.send(format!("{} {}", span.metadata().name(), span.values())).unwrap();
         Id::from_u64(1)
     }
     fn record(&self, _: &Id, _: &Record<'_>) {}
     fn record_follows_from(&self, _: &Id, _: &Id) {}
-    fn event(&self, _: &Event<'_>) {}
+    fn event(&self, event: &Event<'_>) {
+        let mut line = String::new();
+        event.record(&mut |field: &Field, value: &dyn Debug| line += &format!(" {field}={value:?}"));
+        let _ = self.sender.send(line);
+    }
     fn enter(&self, _: &Id) {}
     fn exit(&self, _: &Id) {}
 }
@@ -56,8 +66,39 @@ fn acquire_release_break_and_loss_are_logged() {
 fn an_acquire_is_a_span_on_the_callers_thread() {
     in_subprocess(|url| {
         let (sender, receiver) = mpsc::channel();
-        let _lease =
-            tracing::subscriber::with_default(Spans(sender), || Client::new(url)?.lock("job").acquire()).unwrap();
+        let _lease = tracing::subscriber::with_default(Lines { of_spans: true, sender }, || {
+            Client::new(url)?.lock("job").acquire()
+        })
+        .unwrap();
         assert_eq!(receiver.try_iter().collect::<Vec<_>>(), [r#"quorlock.acquire {quorlock.name: "job"}"#]);
     });
+}
+
+const FORGING_NAME: &str = "a\nERROR forged\x1b[2J";
+
+#[test]
+fn a_name_is_escaped_for_a_subscriber() {
+    in_subprocess(|url| {
+        let (sender, lines) = mpsc::channel();
+        tracing::subscriber::set_global_default(Lines { of_spans: false, sender }).unwrap();
+        let client = Client::new(url).unwrap();
+        let lease = hold(&client, FORGING_NAME);
+        client.break_lock(FORGING_NAME).unwrap();
+        lease.confirm().unwrap_err();
+        loop {
+            let line = lines.recv_timeout(HANG_LIMIT).unwrap();
+            assert!(!line.contains(char::is_control), "{line:?}");
+            if line.contains("lease lost") {
+                return assert!(line.contains(&format!("name={FORGING_NAME:?}")), "{line}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_key_that_the_server_quotes_is_escaped_in_an_error() {
+    let server = Server::start();
+    server.cmd(&["RPUSH", &format!("lock:{{{FORGING_NAME}}}"), "item"]);
+    let error = Client::new(server.url()).unwrap().lock(FORGING_NAME).try_acquire().unwrap_err().to_string();
+    assert!(error.contains("forged") && !error.contains(char::is_control), "{error:?}");
 }

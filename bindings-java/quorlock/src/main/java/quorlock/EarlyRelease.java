@@ -39,7 +39,7 @@ final class EarlyRelease {
     /** Call this on the thread that releases the lock. It warns once per process. */
     static void check(String name) {
         if (SPRING != null && !WARNED.get() && SPRING.hasUncommittedTransaction() && !WARNED.getAndSet(true)) {
-            Log.write(System.Logger.Level.WARNING, "a lock is released before its Spring transaction commits, so the next holder can"
+            Log.warn("a lock is released before its Spring transaction commits, so the next holder can"
                     + " overwrite its updates: take the lock outside the transaction, or use @WithLock; this is logged once name=" + name);
         }
     }

@@ -104,7 +104,7 @@ public final class Election extends LockOptions<Election> {
 
     /** Omits the exception's message, which may contain a JDBC URL with its password. */
     private void logDiscarded(Throwable sqlException) {
-        Log.write(System.Logger.Level.WARNING, "the leader's body threw an SQLException after its term was lost; campaigning again name="
+        Log.warn("the leader's body threw an SQLException after its term was lost; campaigning again name="
                 + name + " kind=" + sqlException.getClass().getName() + " sql_state=" + ((SQLException) sqlException).getSQLState());
     }
 

@@ -23,6 +23,11 @@ final class Log {
         Native.call("events.forwardLogs", LOGGER.isLoggable(System.Logger.Level.DEBUG));
     }
 
+    /** Logs a warning of the Java half, which may contain a lock's name. */
+    static void warn(String message) {
+        write(System.Logger.Level.WARNING, Native.call("events.oneLine", message).string());
+    }
+
     static void write(System.Logger.Level level, String message) {
         try {
             WRITER.execute(() -> log(level, message));

@@ -46,7 +46,7 @@ final class UnfinishedWork {
     /** Warns, once for each lambda or class of {@code body}, if its {@code result} would run after the release. */
     static void check(Lease lease, Object body, @Nullable Object result) {
         if (result != null && isUnfinished(result) && !WARNED.get(body.getClass()).getAndSet(true)) {
-            Log.write(System.Logger.Level.WARNING, "the body returned unfinished work, which is not protected: finish it in the body,"
+            Log.warn("the body returned unfinished work, which is not protected: finish it in the body,"
                     + " or return its stage from callAsync name=" + lease.name() + " kind=" + result.getClass().getName());
         }
     }

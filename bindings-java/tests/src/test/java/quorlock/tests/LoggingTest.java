@@ -1,6 +1,7 @@
 package quorlock.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static quorlock.testbed.Await.until;
 
@@ -48,6 +49,25 @@ class LoggingTest extends ServerTest {
             Client client = Client.create("zk://127.0.0.1:1,zk://127.0.0.1:2");
             warned.await();
             client.close();
+            logger.setFilter(null);
+        }
+    }
+
+    @Test
+    void aNameIsEscapedInTheWarningsOfTheCoreAndOfJava() {
+        BlockingQueue<String> lines = new LinkedBlockingQueue<>();
+        Logger logger = Logger.getLogger("quorlock");
+        logger.setFilter(record -> record.getMessage().contains("forged") && lines.add(record.getMessage()));
+        try {
+            String name = "a\nSEVERE: forged\u001b[2J";
+            assertFalse(client.lock(name).call(lease -> new CompletableFuture<String>()).isDone());
+            client.lock(name).renew(false).acquire();
+            client.breakLock(name);
+            for (String start : List.of("the body returned unfinished work", "lock broken")) {
+                until(start, () -> lines.stream().anyMatch(line -> line.startsWith(start)));
+            }
+            lines.forEach(line -> assertTrue(line.contains("name=a\\nSEVERE: forged\\u{1b}[2J "), line));
+        } finally {
             logger.setFilter(null);
         }
     }
