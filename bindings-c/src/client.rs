@@ -3,7 +3,7 @@
 use crate::caller::{QueueOwner, Request};
 use crate::client_options::{client_options, quorlock_client_options};
 use crate::error::{boundary, quorlock_status, signal_safe_boundary, status};
-use crate::ffi::{Out, output, required, text, text_n, texts};
+use crate::ffi::{self, Out, output, required, text, text_n, texts};
 use crate::lease::quorlock_lease;
 use crate::options::{duration_or_max, lock_options, quorlock_lock_options};
 use core_::{Client, Lock, LockOptions, Result, Wait, bridge};
@@ -142,7 +142,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all(
     unsafe {
         acquire(
             client,
-            || texts("names", names, n),
+            || ffi::names(names, n),
             options,
             lease,
             |client, names, options| client.lock_all(names, options),

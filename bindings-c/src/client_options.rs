@@ -2,9 +2,9 @@
 
 use crate::credentials::{self, quorlock_credentials_fn, quorlock_credentials_free_fn};
 use crate::error::{quorlock_status, status};
-use crate::ffi::{optional_text, required};
+use crate::ffi::{optional_text, optional_text_up_to, required};
 use crate::options::{QUORLOCK_DEFAULT, duration, flag, read, wait};
-use core_::{ClientOptions, Result, bridge};
+use core_::{ClientOptions, MAX_LABEL_BYTES, MAX_NAME_BYTES, Result, bridge};
 use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
 
@@ -113,6 +113,8 @@ pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> 
     let Some(o) = (unsafe { read("options", options) })? else { return Ok(defaults) };
     // SAFETY: guaranteed by the caller, for each of the strings.
     let text = |parameter, text| unsafe { optional_text(parameter, text) };
+    // SAFETY: as above.
+    let short_text = |parameter, text, max_bytes| unsafe { optional_text_up_to(parameter, text, max_bytes) };
     Ok(ClientOptions {
         // First, so that an invalid option after it still frees the user's pointer.
         credentials: credentials::provider(o.credentials, o.credentials_user, o.credentials_free),
@@ -126,8 +128,8 @@ pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> 
         confirm_replicas: Some(o.confirm_replicas).filter(|count| *count != QUORLOCK_DEFAULT),
         keep_fence: duration("keep_fence_ms", o.keep_fence_ms)?,
         drift: Some(o.drift).filter(|drift| *drift != f64::from(QUORLOCK_DEFAULT)),
-        label: text("label", o.label)?,
-        prefix: text("prefix", o.prefix)?,
+        label: short_text("label", o.label, MAX_LABEL_BYTES)?,
+        prefix: short_text("prefix", o.prefix, MAX_NAME_BYTES)?,
         ca_file: text("ca_file", o.ca_file)?,
         client_cert: text("client_cert", o.client_cert)?,
         client_key: text("client_key", o.client_key)?,

@@ -1,6 +1,7 @@
 //! Strings, buffers and pointers that cross the C boundary. Each `unsafe fn` states which part of the header's contract it relies on.
 
-use core_::{Error, Result};
+use core_::limits::{MAX_NAMES, check_length};
+use core_::{Error, MAX_NAME_BYTES, Result};
 use std::ffi::{CStr, CString, c_char, c_void};
 use std::mem::MaybeUninit;
 use std::time::Duration;
@@ -103,11 +104,25 @@ pub(crate) unsafe fn text<'a>(parameter: &str, text: *const c_char) -> Result<&'
 /// # Safety
 /// As [`text`].
 pub(crate) unsafe fn optional_text(parameter: &str, text: *const c_char) -> Result<Option<String>> {
+    // SAFETY: guaranteed by the caller.
+    unsafe { optional_text_up_to(parameter, text, usize::MAX) }
+}
+
+/// Like [`optional_text`], but copies the string only if it has at most `max_bytes`.
+///
+/// # Safety
+/// As [`text`].
+pub(crate) unsafe fn optional_text_up_to(
+    parameter: &str,
+    text: *const c_char,
+    max_bytes: usize,
+) -> Result<Option<String>> {
     if text.is_null() {
         return Ok(None);
     }
     // SAFETY: guaranteed by the caller.
-    unsafe { self::text(parameter, text) }.map(|text| Some(text.to_owned()))
+    let text = unsafe { self::text(parameter, text) }?;
+    check_length(parameter, text, max_bytes).map(|()| Some(text.to_owned()))
 }
 
 /// A string of `len` bytes, which may contain NUL.
@@ -157,6 +172,16 @@ pub(crate) unsafe fn texts<'a>(parameter: &str, texts: *const *const c_char, n: 
     let name = |i| format!("{parameter}[{i}]");
     // SAFETY: `i` is below `n`, so the element is readable and as in `text`.
     (0..n).map(|i| unsafe { text(&name(i), *texts.add(i)) }).collect()
+}
+
+/// An array of `n` names. This reads at most one more than the core accepts.
+///
+/// # Safety
+/// As [`texts`].
+pub(crate) unsafe fn names<'a>(names: *const *const c_char, n: usize) -> Result<Vec<&'a str>> {
+    // SAFETY: guaranteed by the caller.
+    let names = unsafe { texts("names", names, n.min(MAX_NAMES + 1)) }?;
+    names.iter().try_for_each(|name| check_length("names", name, MAX_NAME_BYTES)).map(|()| names)
 }
 
 /// An array of `n` strings of any bytes, which may be NULL if `n` is 0. Without `lens` each ends in NUL.

@@ -2,7 +2,7 @@
 
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status};
-use crate::ffi::{Out, OutText, User, c_string, owned, required, text, texts};
+use crate::ffi::{self, Out, OutText, User, c_string, owned, required, text};
 use core_::{Error, ErrorKind, Result, RunOutcome, RunRecord};
 use std::ffi::{CString, c_char, c_void};
 use std::mem::MaybeUninit;
@@ -155,7 +155,7 @@ pub unsafe extern "C" fn quorlock_client_job_metrics(
         let page = unsafe { OutText::new(buf, len) };
         let length = Out::required("length", length, 0)?;
         // SAFETY: the caller passes `n` NUL-terminated strings.
-        let names = owned(unsafe { texts("names", names, n) }?);
+        let names = owned(unsafe { ffi::names(names, n) }?);
         let (client, request) = required("client", client)?.parts();
         request.perform(async move { client.job_metrics(names).await }, move |text| length.set(page.set(&text)))
     })

@@ -1,8 +1,8 @@
 //! A lock's options, and helpers for all option structs. A field left at QUORLOCK_DEFAULT or NULL becomes `None`, which the core fills in.
 
 use crate::error::{quorlock_status, status};
-use crate::ffi::{null, optional_text, required};
-use core_::{Error, LockOptions, MAX_DURATION, Result, Wait};
+use crate::ffi::{null, optional_text_up_to, required};
+use core_::{Error, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, Result, Wait};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub extern "C" fn quorlock_lock_options_init(
 }
 
 /// # Safety
-/// `options` is NULL, or points to as many bytes as its `size` field states. Its strings are as in [`optional_text`].
+/// `options` is NULL, or points to as many bytes as its `size` field states. Its strings are as in [`optional_text_up_to`].
 pub(crate) unsafe fn lock_options(options: *const quorlock_lock_options) -> Result<LockOptions> {
     // SAFETY: guaranteed by the caller.
     let Some(o) = (unsafe { read("options", options) })? else { return Ok(LockOptions::default()) };
@@ -63,7 +63,7 @@ pub(crate) unsafe fn lock_options(options: *const quorlock_lock_options) -> Resu
         renew: flag("renew", o.renew)?,
         max_hold: if o.max_hold_ms == QUORLOCK_FOREVER { None } else { duration("max_hold_ms", o.max_hold_ms)? },
         // SAFETY: guaranteed by the caller.
-        label: unsafe { optional_text("label", o.label) }?,
+        label: unsafe { optional_text_up_to("label", o.label, MAX_LABEL_BYTES) }?,
     })
 }
 

@@ -2,7 +2,7 @@
 
 use crate::client::quorlock_client;
 use crate::error::{quorlock_status, status};
-use crate::ffi::{output, required, text, texts};
+use crate::ffi::{self, output, required, text};
 use crate::lease::quorlock_lease;
 use crate::options::{lock_options, quorlock_lock_options};
 use core_::{Client, Error, Lease, Lock, LockOptions, Result, blocking};
@@ -67,7 +67,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all_reentrant(
 ) -> quorlock_status {
     let lock = |client: &Client, names, options| client.lock_all(names, options);
     // SAFETY: the caller passes `n` NUL-terminated strings, and NULL or a struct that begins with its size.
-    unsafe { acquire(client, || texts("names", names, n), options, lease, lock) }
+    unsafe { acquire(client, || ffi::names(names, n), options, lease, lock) }
 }
 
 /// Acquires a read lock like quorlock_client_acquire_read, and is reentrant like quorlock_client_acquire_reentrant. A thread that

@@ -4,7 +4,7 @@ use crate::call::quorlock_call;
 use crate::client::quorlock_client;
 use crate::election::quorlock_election;
 use crate::error::{quorlock_status, status};
-use crate::ffi::{output, required, text, texts};
+use crate::ffi::{self, output, required, text};
 use crate::lease::quorlock_lease;
 use crate::options::{lock_options, quorlock_lock_options, wait};
 use crate::rate_limit::quorlock_rate_limit;
@@ -51,7 +51,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all_start(
     call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
 ) -> quorlock_status {
     // SAFETY: the caller passes `n` NUL-terminated strings, and NULL or a struct that begins with its size.
-    acquire(client, call, |client| unsafe { client.lock_all(texts("names", names, n)?, lock_options(options)?) })
+    acquire(client, call, |client| unsafe { client.lock_all(ffi::names(names, n)?, lock_options(options)?) })
 }
 
 /// Starts quorlock_client_acquire_permits.

@@ -11,7 +11,7 @@ const { fromRedis } = require('./from_redis.js')
 const { lockOf, statusOf } = require('./holder.js')
 const { Lease } = require('./lease.js')
 const { Lock, Semaphore } = require('./lock.js')
-const { check, checkClientOptions, checkOptions, checkReadable, checkStrings, is, types } = require('./options.js')
+const { check, checkClientOptions, checkNames, checkOptions, checkReadable, is, types } = require('./options.js')
 const { RateLimit } = require('./rate_limit.js')
 const { RunOnce } = require('./run_once.js')
 const { ScheduledJob, checkJobOptions, recordOf } = require('./scheduled.js')
@@ -69,7 +69,8 @@ class Client {
   }
 
   #all(names) {
-    return new Lock(this.#native, checkStrings('names', names), this.#claim('lock', names))
+    const all = checkNames(names)
+    return new Lock(this.#native, all, this.#claim('lock', all))
   }
 
   // See nesting.js.
@@ -126,7 +127,7 @@ class Client {
   }
 
   async jobMetrics(names) {
-    const all = checkStrings('names', typeof names === 'string' ? [names] : names)
+    const all = checkNames(typeof names === 'string' ? [names] : names)
     return await run(this, (number) => this.#native.jobMetrics(number, all))
   }
 

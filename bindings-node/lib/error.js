@@ -56,7 +56,7 @@ function orThrow(given) {
 
 // A value of the wrong type, in the words that the core has for a wrong value.
 function invalid(parameter, value, why) {
-  const text = typeof value === 'string' ? JSON.stringify(value) : typeof value === 'bigint' ? `${value}n` : shown(value)
+  const text = typeof value === 'string' ? JSON.stringify(value.slice(0, 200)) : typeof value === 'bigint' ? `${value}n` : shown(value)
   return refused(`${excerpt(parameter)} = ${excerpt(text)}: ${why}`)
 }
 

@@ -23,7 +23,7 @@ const jobOptions = {
   ttl: is.number,
   wait: is.number,
   maxHold: is.number,
-  label: is.string,
+  label: is.label,
 }
 const tickOptions = {
   ...types.begin,

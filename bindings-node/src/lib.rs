@@ -44,6 +44,18 @@ pub const VERSION: &str = quorlock::VERSION;
 #[napi]
 pub const MAX_RESULT_BYTES: u32 = quorlock::MAX_RESULT_BYTES as u32;
 
+/// The longest label.
+#[napi]
+pub const MAX_LABEL_BYTES: u32 = quorlock::MAX_LABEL_BYTES as u32;
+
+/// The longest name or prefix.
+#[napi]
+pub const MAX_NAME_BYTES: u32 = quorlock::MAX_NAME_BYTES as u32;
+
+/// The most names in one list.
+#[napi]
+pub const MAX_NAMES: u32 = quorlock::limits::MAX_NAMES as u32;
+
 /// Runs the `quorlock` command, and returns its exit status. `launcher` is the command that starts it again.
 #[napi(catch_unwind)]
 pub fn command_line(words: Vec<String>, launcher: Vec<String>) -> u8 {

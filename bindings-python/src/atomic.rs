@@ -98,7 +98,7 @@ impl Atomic {
             max_attempts: convert::count_or_none("max_attempts", &max_attempts)?,
             wait: convert::duration_or_none("wait", &wait)?,
         };
-        let begun = self.0.begin(convert::texts("keys", &keys, MAX_WATCHED_KEYS)?, options);
+        let begun = self.0.begin(convert::keys(&keys, MAX_WATCHED_KEYS)?, options);
         begun.map(Attempts).map_err(|error| errors::to_python(py, error))
     }
 
@@ -117,7 +117,7 @@ impl Atomic {
     }
 
     fn eval(&self, keys: Bound<'_, PyAny>, script: Bound<'_, PyAny>, args: Bound<'_, PyAny>) -> PyResult<Call> {
-        let (atomic, keys) = (self.0.clone(), convert::texts("keys", &keys, MAX_KEYS)?);
+        let (atomic, keys) = (self.0.clone(), convert::keys(&keys, MAX_KEYS)?);
         let (script, args) = (convert::text("script", &script)?, convert::command_arguments("args", &args)?);
         Ok(Call::new(async move { atomic.eval(&borrowed(&keys), &script, &borrowed(&args)).await }, reply))
     }
@@ -147,7 +147,7 @@ impl Atomic {
         script: Bound<'_, PyAny>,
         args: Bound<'_, PyAny>,
     ) -> PyResult<Call> {
-        let (atomic, keys) = (self.0.clone(), convert::texts("keys", &keys, MAX_KEYS)?);
+        let (atomic, keys) = (self.0.clone(), convert::keys(&keys, MAX_KEYS)?);
         let (fence, script) = (convert::fence(&fence)?, convert::text("script", &script)?);
         let args = convert::command_arguments("args", &args)?;
         let updated = async move { atomic.fenced_update(&borrowed(&keys), fence, &script, &borrowed(&args)).await };

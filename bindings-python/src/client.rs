@@ -16,7 +16,6 @@ use crate::scheduled::{self, ScheduledJob};
 use crate::stats;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use quorlock::limits::MAX_NAMES;
 use quorlock::{ClientOptions, ElectionOptions, Rate, RunOnceOptions};
 use std::sync::Arc;
 
@@ -57,10 +56,10 @@ impl Client {
         let options = ClientOptions {
             ttl: convert::optional_duration("ttl", &ttl)?,
             wait: convert::wait(&wait)?,
-            label: convert::text_or_none("label", &label)?,
+            label: convert::label(&label)?,
             server_timeout: convert::optional_duration("server_timeout", &server_timeout)?,
             drift: convert::optional_fraction("drift", &drift)?,
-            prefix: convert::optional_text("prefix", &prefix)?,
+            prefix: convert::prefix(&prefix)?,
             exact_keys: convert::optional_bool("exact_keys", &exact_keys)?,
             claim_window: convert::optional_duration("claim_window", &claim_window)?,
             max_ttl: convert::optional_duration("max_ttl", &max_ttl)?,
@@ -87,7 +86,7 @@ impl Client {
     }
 
     fn lock_all(&self, py: Python<'_>, names: Bound<'_, PyAny>, options: convert::Options<'_>) -> PyResult<Lock> {
-        let (names, options) = (convert::texts("names", &names, MAX_NAMES)?, convert::lock_options(options)?);
+        let (names, options) = (convert::names(&names)?, convert::lock_options(options)?);
         self.0.lock_all(names, options).map(Lock::new).map_err(|error| errors::to_python(py, error))
     }
 
@@ -152,7 +151,7 @@ impl Client {
     }
 
     fn job_metrics(&self, names: Bound<'_, PyAny>) -> PyResult<Call> {
-        let (client, names) = (self.0.clone(), convert::texts("names", &names, MAX_NAMES)?);
+        let (client, names) = (self.0.clone(), convert::names(&names)?);
         Ok(Call::new(async move { client.job_metrics(names).await }, |py, page| page.into_py_any(py)))
     }
 

@@ -3,11 +3,15 @@
 //! The Python half passes `...` (Ellipsis) for an omitted argument, because `None` has its own meaning (`wait=None` is no timeout).
 //! Where it has none, an option that is `None` counts as omitted too.
 
+mod values;
+
+pub use values::{command_arguments, number, pair, stored, stored_or_none};
+
 use crate::errors;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyBytes, PyDelta, PyFloat, PyInt, PyIterator, PyList, PyString};
-use quorlock::limits::{MAX_ARGUMENTS, MAX_URLS};
-use quorlock::{Error, LockOptions, Unit, Wait};
+use pyo3::types::{PyBool, PyBytes, PyDelta, PyFloat, PyInt, PyIterator, PyString};
+use quorlock::limits::{MAX_KEY_BYTES, MAX_NAMES, MAX_URLS, check_length};
+use quorlock::{Error, LockOptions, MAX_LABEL_BYTES, MAX_NAME_BYTES, Unit, Wait};
 use std::time::Duration;
 
 /// The exception for a value that `parameter` does not take.
@@ -81,7 +85,7 @@ pub fn lock_options((ttl, wait, renew, max_hold, label): Options<'_>) -> PyResul
         wait: self::wait(&wait)?,
         renew: optional_bool("renew", &renew)?,
         max_hold: duration_or_none("max_hold", &max_hold)?,
-        label: text_or_none("label", &label)?,
+        label: self::label(&label)?,
     })
 }
 
@@ -104,9 +108,26 @@ pub fn optional_bool(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Opti
 
 /// A str.
 pub fn text(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<String> {
+    text_up_to(parameter, value, usize::MAX)
+}
+
+/// A str that is copied only if it has at most `max_bytes`.
+fn text_up_to(parameter: &str, value: &Bound<'_, PyAny>, max_bytes: usize) -> PyResult<String> {
     let text = value.cast::<PyString>().map_err(|_| invalid_value(parameter, value, "a str"))?;
     // A lone surrogate has no UTF-8 form.
-    text.to_str().map(str::to_owned).map_err(|_| invalid_value(parameter, value, "a str without lone surrogates"))
+    let text = text.to_str().map_err(|_| invalid_value(parameter, value, "a str without lone surrogates"))?;
+    check_length(parameter, text, max_bytes).map_err(|error| errors::to_python(value.py(), error))?;
+    Ok(text.to_owned())
+}
+
+/// A label or `None`.
+pub fn label(value: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
+    if value.is_none() { Ok(None) } else { text_up_to("label", value, MAX_LABEL_BYTES).map(Some) }
+}
+
+/// The prefix of a client's keys, or `None` if it was omitted.
+pub fn prefix(value: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
+    unless_omitted(value, |value| text_up_to("prefix", value, MAX_NAME_BYTES))
 }
 
 /// A str whose value never appears in an error, even if it has the wrong type.
@@ -124,11 +145,6 @@ pub fn secret_or_none(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Opt
 /// A path or `None`.
 pub fn path_or_none(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<std::path::PathBuf>> {
     value.extract().map_err(|_| invalid_type(parameter, value, "a path (a str or an os.PathLike)"))
-}
-
-/// A str, or `None` if it was omitted.
-pub fn optional_text(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<String>> {
-    unless_omitted(value, |value| text(parameter, value))
 }
 
 /// A str or `None`.
@@ -179,78 +195,22 @@ pub fn urls(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
 }
 
 /// One str, or an iterable of str. This reads at most `max + 1` items, so that the core can refuse the excess.
-pub fn texts(parameter: &str, value: &Bound<'_, PyAny>, max: usize) -> PyResult<Vec<String>> {
+fn texts(parameter: &str, value: &Bound<'_, PyAny>, max: usize, max_bytes: usize) -> PyResult<Vec<String>> {
     if value.is_instance_of::<PyString>() {
-        return Ok(vec![text(parameter, value)?]);
+        return Ok(vec![text_up_to(parameter, value, max_bytes)?]);
     }
     let texts = items(parameter, value, "a str or a list of str")?;
-    texts.take(max + 1).map(|each| text(parameter, &each?)).collect()
+    texts.take(max + 1).map(|each| text_up_to(parameter, &each?, max_bytes)).collect()
 }
 
-/// Bytes, or a str as UTF-8. Another type arrives only as the argument of a command, which may also be a number.
-fn bytes(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
-    if let Ok(bytes) = value.cast::<PyBytes>() {
-        return Ok(bytes.as_bytes().to_vec());
-    }
-    let text =
-        value.cast::<PyString>().map_err(|_| invalid_type(parameter, value, "bytes, a str, an int or a float"))?;
-    let text = text.to_str().map_err(|_| invalid_type(parameter, value, "a str without lone surrogates"))?;
-    Ok(text.as_bytes().to_vec())
+/// The names of locks or jobs.
+pub fn names(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
+    texts("names", value, MAX_NAMES, MAX_NAME_BYTES)
 }
 
-/// A value to store: like [`bytes`], or an int in decimal. A float is refused, because languages format it differently.
-pub fn stored(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
-    if value.is_instance_of::<PyInt>() && !value.is_instance_of::<PyBool>() {
-        number(parameter, value)
-    } else if value.is_instance_of::<PyBytes>() || value.is_instance_of::<PyString>() {
-        bytes(parameter, value)
-    } else {
-        Err(invalid_type(parameter, value, "bytes, a str or an int"))
-    }
-}
-
-/// Like [`stored`], or `None` for an absent value.
-pub fn stored_or_none(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Option<Vec<u8>>> {
-    if value.is_none() { Ok(None) } else { stored(parameter, value).map(Some) }
-}
-
-/// Formats an int or a float for the server, as Python's `repr` does.
-pub fn number(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
-    let kind = if value.is_instance_of::<PyFloat>() {
-        value.py().get_type::<PyFloat>()
-    } else if value.is_instance_of::<PyInt>() && !value.is_instance_of::<PyBool>() {
-        value.py().get_type::<PyInt>()
-    } else {
-        return Err(invalid_type(parameter, value, "an int or a float"));
-    };
-    // Use the base type's `__repr__`, because a subclass may override it.
-    let text: String = kind.call_method1("__repr__", (value,))?.extract()?;
-    Ok(text.into_bytes())
-}
-
-/// One argument of a command.
-fn command_argument(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
-    let is_number = value.is_instance_of::<PyInt>() || value.is_instance_of::<PyFloat>();
-    if is_number { number(parameter, value) } else { bytes(parameter, value) }
-}
-
-/// The arguments of a command or a script.
-pub fn command_arguments(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
-    let expected = "a list of bytes, str, int or float";
-    if value.is_instance_of::<PyString>() || value.is_instance_of::<PyBytes>() {
-        return Err(invalid_type(parameter, value, expected));
-    }
-    let words = items(parameter, value, expected)?;
-    words.take(MAX_ARGUMENTS + 1).map(|each| command_argument(parameter, &each?)).collect()
-}
-
-/// Two values: a tuple or a list.
-pub fn pair<'py>(parameter: &str, value: &Bound<'py, PyAny>) -> PyResult<(Bound<'py, PyAny>, Bound<'py, PyAny>)> {
-    let pair = match value.cast::<PyList>() {
-        Ok(list) => list.to_tuple().extract(),
-        Err(_) => value.extract(),
-    };
-    pair.map_err(|_| invalid_type(parameter, value, "pairs (tuples of two items)"))
+/// The keys of an atomic update that takes up to `max`.
+pub fn keys(value: &Bound<'_, PyAny>, max: usize) -> PyResult<Vec<String>> {
+    texts("keys", value, max, MAX_KEY_BYTES)
 }
 
 /// An int that fits in `T`.

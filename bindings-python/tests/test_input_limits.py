@@ -39,3 +39,18 @@ def test_an_error_message_truncates_a_huge_input(client: Client) -> None:
         with pytest.raises(InvalidArgumentError) as refused:
             call()
         assert len(str(refused.value)) < 400
+
+
+def test_oversized_text_is_refused_by_its_length(client: Client) -> None:
+    huge = "x" * 50_000_000
+    calls: list[tuple[str, Callable[[], object]]] = [
+        ("label = .*: must be at most 256 bytes", lambda: client.lock("a", label=huge)),
+        ("label = .*: must be at most 256 bytes", lambda: Client("memory://", label=huge)),
+        ("prefix = .*: must be at most 1024 bytes", lambda: Client("memory://", prefix=huge)),
+        # Copies of these lists would not fit in memory.
+        ("names = .*: must be at most 1024 bytes", lambda: client.lock_all([huge] * 1000)),
+        ("keys = .*: must be at most 64 KiB", lambda: client.atomic().eval([huge] * 100_000, "return 1")),
+    ]
+    for message, call in calls:
+        with pytest.raises(InvalidArgumentError, match=f"^{message}"):
+            call()

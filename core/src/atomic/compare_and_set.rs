@@ -3,6 +3,7 @@
 use super::handle::{Atomic, LocalState, backend, check_key, check_ttl};
 use crate::backend::atomic::CompareAndSet;
 use crate::error::{Error, Result};
+use crate::limits::check_value_length;
 use std::time::Duration;
 
 impl Atomic {
@@ -24,6 +25,8 @@ impl Atomic {
     ) -> Result<bool> {
         check_key("key", key)?;
         check_ttl(ttl)?;
+        check_value_length("expected", expected.map_or(0, <[u8]>::len))?;
+        check_value_length("new", new.map_or(0, <[u8]>::len))?;
         if expected.is_none() && new.is_none() {
             return Err(Error::invalid("new", "absent", "expected and new must not both be absent"));
         }

@@ -6,7 +6,7 @@ use crate::backend::atomic::FencedReply;
 use crate::backend::reply::MAX_FENCE;
 use crate::backend::value::Value;
 use crate::error::{Error, ErrorKind, Outcome, Result, truncate_middle};
-use crate::limits::{MAX_ARGUMENTS, check_count};
+use crate::limits::{MAX_ARGUMENTS, check_count, check_value_length};
 use std::time::Duration;
 
 impl Atomic {
@@ -49,6 +49,7 @@ impl Atomic {
         check_key("key", key)?;
         check_fence(fence)?;
         check_ttl(ttl)?;
+        check_value_length("value", value.len())?;
         match self.run("set", key, |context| backend(context).fenced_set(key, value, fence, ttl)).await? {
             FencedReply::Admitted(_) => Ok(()),
             FencedReply::Stale(current) => Err(stale(key, fence, current)),
@@ -88,6 +89,8 @@ impl Atomic {
     async fn run_script(&self, keys: &[&str], fence: Option<u64>, script: &str, args: &[&[u8]]) -> Result<Value> {
         check_keys(keys)?;
         check_count("args", args.len(), MAX_ARGUMENTS)?;
+        args.iter().try_for_each(|arg| check_value_length("args", arg.len()))?;
+        check_value_length("script", script.len())?;
         fence.map(check_fence).transpose()?;
         if script.trim_start().starts_with("#!") {
             let reason = "must not begin with a #! line, because it runs inside a Lua function";

@@ -5,7 +5,7 @@ use crate::backend::atomic::{AtomicUpdates, UnsupportedCommands, Update, UpdateE
 use crate::backend::capability::Capability;
 use crate::error::{Error, Result, ServerReport, summary, truncate_middle};
 use crate::lease::client_handle::{ClientHandle, ContextRef};
-use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
+use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count, check_length};
 use crate::options::check_duration;
 use crate::quorum::context::{ClientContext, closed_error};
 use crate::runtime::{self, clock::Moment};
@@ -122,15 +122,7 @@ pub(super) fn check_key(parameter: &str, key: &str) -> Result<()> {
     if key.is_empty() {
         return Err(Error::invalid(parameter, "\"\"", "must not be empty"));
     }
-    check_key_length(parameter, key.as_bytes())
-}
-
-pub(super) fn check_key_length(parameter: &str, key: &[u8]) -> Result<()> {
-    if key.len() > MAX_KEY_BYTES {
-        let key = String::from_utf8_lossy(key);
-        return Err(Error::invalid(parameter, format_args!("{key:?}"), "must be at most 64 KiB"));
-    }
-    Ok(())
+    check_length(parameter, key, MAX_KEY_BYTES)
 }
 
 /// Checks that there is at least one key, and that all are valid and distinct.

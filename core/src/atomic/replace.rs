@@ -7,6 +7,7 @@ use super::handle::{Atomic, backend, check_key, check_ttl, check_usable, send, t
 use crate::backend::atomic::{Kind, Shadow, UpdateError};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_handle::ContextRef;
+use crate::limits::check_value_length;
 use crate::runtime::{self, ProcessLocal};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -74,7 +75,8 @@ impl Replacement {
     /// value.
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) is also returned if the shadow key is gone, because it could not
     ///   be renewed for a minute or the server evicted it.
-    /// - [`Invalid`](crate::ErrorKind::Invalid): a pair is incomplete, or a score is not a number.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): a pair is incomplete, a score is not a number, or a part or the whole
+    ///   string has more than 512 MiB.
     ///
     /// After any error other than Invalid, the replacement can only be discarded, and further calls fail with Closed.
     ///
@@ -134,6 +136,7 @@ impl Kind {
         if !parts.len().is_multiple_of(self.parts_per_item()) {
             return Err(Error::invalid("parts", parts.len(), format_args!("a {} takes pairs", self.name())));
         }
+        parts.iter().try_for_each(|part| check_value_length("parts", part.len()))?;
         if self == Kind::String {
             parts.retain(|piece| !piece.is_empty());
         }
@@ -168,6 +171,9 @@ impl Kind {
 impl State {
     async fn add(self: &Arc<Self>, parts: Vec<Vec<u8>>) -> Result<u64> {
         let mut committable_size = self.size.lock().await;
+        if let (Kind::String, Some(size)) = (self.shadow.kind, *committable_size) {
+            check_value_length("the whole string", size as usize + parts.iter().map(Vec::len).sum::<usize>())?;
+        }
         // If this fails or is cancelled, `None` stays behind, because a commit would swap in a partial value.
         let mut size = committable_size.take().ok_or_else(already_finished)?;
         let mut parts = parts.into_iter();

@@ -6,6 +6,7 @@ use crate::backend::{keys, mode::Mode};
 use crate::error::Result;
 use crate::lease::handle::Lease;
 use crate::limits::{MAX_NAMES, collect_strings};
+use crate::options::MAX_NAME_BYTES;
 use crate::options::{LockOptions, Wait};
 use crate::primitives::admin::inspect::{self, LockInfo};
 use crate::primitives::admin::status::{self, Names, Status};
@@ -145,7 +146,7 @@ impl Client {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `names` is empty, has over 1000 entries or names a lock twice, or a
     ///   name or option is invalid.
     pub fn lock_all(&self, names: impl IntoIterator<Item = impl Into<String>>, options: LockOptions) -> Result<Lock> {
-        Lock::all(&self.handle, collect_strings("names", names, MAX_NAMES)?, options)
+        Lock::all(&self.handle, collect_strings("names", names, MAX_NAMES, MAX_NAME_BYTES)?, options)
     }
 
     /// Creates a handle for the token bucket `name`, without a network call.
@@ -186,7 +187,7 @@ impl Client {
     ///
     /// Errors and cancel safety are as for [`Client::inspect`].
     pub async fn job_metrics(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Result<String> {
-        scheduled::prometheus(&self.handle, collect_strings("names", names, MAX_NAMES)?).await
+        scheduled::prometheus(&self.handle, collect_strings("names", names, MAX_NAMES, MAX_NAME_BYTES)?).await
     }
 
     /// Creates a handle for the read-write lock `name`, without a network call. It is independent of the

@@ -1,8 +1,9 @@
 //! Oversized inputs are refused immediately, with a short message.
 
-use quorlock::atomic::TransactionOptions;
+use quorlock::atomic::{Kind, TransactionOptions};
 use quorlock::limits::{
-    MAX_ARGUMENTS, MAX_KEY_BYTES, MAX_KEYS, MAX_QUEUED_COMMANDS, MAX_URL_BYTES, MAX_URLS, MAX_WATCHED_KEYS,
+    MAX_ARGUMENTS, MAX_HOSTS, MAX_KEY_BYTES, MAX_KEYS, MAX_QUEUED_COMMANDS, MAX_URL_BYTES, MAX_URLS, MAX_VALUE_BYTES,
+    MAX_WATCHED_KEYS,
 };
 use quorlock::{Client, ClientOptions, Error, ErrorKind, LockOptions};
 use quorlock_tests::{Server, ms, options_for_ttl, run};
@@ -37,6 +38,52 @@ fn too_many_names_keys_or_urls_are_refused() {
     assert_refused(Client::new(urls(MAX_URLS + 1)).unwrap_err(), "urls = more than 1000 ");
     let long = format!("redis://:{}@127.0.0.1", "s".repeat(MAX_URL_BYTES));
     assert_refused(Client::new(long).unwrap_err(), "urls[0] = (not shown)");
+}
+
+#[test]
+fn a_url_has_at_most_1000_hosts() {
+    let hosts = |count| (1..=count).map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",");
+    let forms =
+        ["redis://{}", "redis+sentinel://{}/a", "postgresql://u@{}/d", "mysql://u@{}/d", "etcd://{}", "zk://{}"];
+    for form in forms {
+        Client::new(form.replace("{}", &hosts(MAX_HOSTS))).unwrap();
+        let error = Client::new(form.replace("{}", &hosts(MAX_HOSTS + 1))).unwrap_err();
+        assert_refused(error, "url = (not shown): has 1001 hosts, and the limit is 1000");
+    }
+}
+
+#[test]
+fn a_list_is_read_only_up_to_its_first_oversized_item() {
+    let client = Client::new("memory://input-limits").unwrap();
+    let items = || ["k".repeat(MAX_KEY_BYTES + 1)].into_iter().chain(std::iter::repeat_with(|| unreachable!()));
+    assert_refused(client.lock_all(items(), LockOptions::default()).unwrap_err(), "names = \"kkk");
+    assert_refused(client.atomic().begin(items(), TransactionOptions::default()).unwrap_err(), "keys = \"kkk");
+}
+
+#[test]
+fn a_value_has_at_most_512_mib() {
+    // Zeroed pages take no memory until they are read.
+    let huge = vec![0; MAX_VALUE_BYTES + 1];
+    let assert_too_long =
+        |error, name| assert_refused(error, &format!("{name} = 536870913 bytes: must be at most 512 MiB"));
+    let server = Server::start();
+    run(async {
+        let atomic = Client::with_options(server.url(), options_for_ttl(ms(30_000))).unwrap().atomic();
+        assert_too_long(atomic.compare_and_set("a", None, Some(&huge), None).await.unwrap_err(), "new");
+        assert_too_long(atomic.compare_and_set("a", Some(&huge), None, None).await.unwrap_err(), "expected");
+        assert_too_long(atomic.fenced_set("a", &huge, 1, None).await.unwrap_err(), "value");
+        assert_too_long(atomic.eval(&["a"], "return 1", &[&huge]).await.unwrap_err(), "args");
+        let tx = atomic.begin(["a"], TransactionOptions::default()).unwrap();
+        tx.attempt().await.unwrap();
+        assert_too_long(tx.queue(&[b"SET", b"a", &huge]).unwrap_err(), "command");
+        let list = atomic.replace("a", Kind::List, None).unwrap();
+        assert_too_long(list.add(vec![huge]).await.unwrap_err(), "parts");
+        let string = atomic.replace("a", Kind::String, None).unwrap();
+        string.add(vec![b"x".into()]).await.unwrap();
+        assert_too_long(string.add(vec![vec![0; MAX_VALUE_BYTES]]).await.unwrap_err(), "the whole string");
+        assert!(!server.exists("a"));
+        assert_eq!(string.commit().await.unwrap(), 1);
+    });
 }
 
 #[test]

@@ -2,12 +2,12 @@
 
 use super::commands::keys_read;
 use super::key_queues::KeyTurns;
-use crate::atomic::handle::{LocalState, backend, check_key_length, to_error};
+use crate::atomic::handle::{LocalState, backend, to_error};
 use crate::backend::atomic::{Command, CommitReply, TransactionConnection, UpdateError};
 use crate::backend::value::Value;
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_handle::ContextRef;
-use crate::limits::{MAX_QUEUED_COMMANDS, MAX_WATCHED_KEYS, check_count};
+use crate::limits::{MAX_KEY_BYTES, MAX_QUEUED_COMMANDS, MAX_WATCHED_KEYS, check_count, check_length};
 use crate::quorum::context::closed_error;
 use crate::runtime::{ProcessLocal, clock::Moment, sync::Locked};
 use std::collections::HashSet;
@@ -166,7 +166,7 @@ impl State {
     fn unwatched(&self, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>> {
         let (watched, mut seen, mut new) = (&self.progress.locked().watched, HashSet::new(), Vec::new());
         for key in keys.iter().filter(|key| !watched.contains(*key) && seen.insert(*key)) {
-            check_key_length("key", key)?;
+            check_length("key", key, MAX_KEY_BYTES)?;
             check_count("watched keys", watched.len() + new.len() + 1, MAX_WATCHED_KEYS)?;
             new.push(key.clone());
         }

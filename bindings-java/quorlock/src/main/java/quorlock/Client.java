@@ -60,7 +60,7 @@ public final class Client implements AutoCloseable {
 
     /** Returns a multi-lock, which acquires up to 1000 locks together: all or none, and without deadlocks. */
     public Lock lockAll(Collection<String> names) {
-        return new Lock(handle, "all", Errors.copy(names));
+        return new Lock(handle, "all", Limits.cut(names));
     }
 
     /** Returns a read-write lock. It is separate from the {@link #lock} of the same name. */
@@ -176,12 +176,12 @@ public final class Client implements AutoCloseable {
 
     /** Reads the records of up to 1000 {@linkplain #scheduled scheduled jobs}, and formats them as Prometheus gauges. */
     public String jobMetrics(Collection<String> names) {
-        return call("client.jobMetrics", Fields::string, Errors.copy(names)).await();
+        return call("client.jobMetrics", Fields::string, Limits.cut(names)).await();
     }
 
     /** The asynchronous form of {@link #jobMetrics}. */
     public CompletableFuture<String> jobMetricsAsync(Collection<String> names) {
-        return call("client.jobMetrics", Fields::string, Errors.copy(names)).start();
+        return call("client.jobMetrics", Fields::string, Limits.cut(names)).start();
     }
 
     /** Pings every server for at most 1 s. An unreachable server is no error: its status has the cause. */

@@ -177,9 +177,9 @@ public final class ClientBuilder {
     public Client build() {
         Log.subscribe();
         Long function = credentials == null ? null : CredentialsRequests.register(credentials);
-        Fields created = Native.call("client.create", urls, ttl, waitTime, label, serverTimeout, drift, prefix, exactKeys, claimWindow,
-                maxTtl, keepFence, restartGuard, confirmReplicas, caFile, clientCert, clientKey, tlsVerify, username, password,
-                passwordFile, function);
+        Fields created = Native.call("client.create", urls, ttl, waitTime, Limits.cut(label), serverTimeout, drift, Limits.cut(prefix),
+                exactKeys, claimWindow, maxTtl, keepFence, restartGuard, confirmReplicas, caFile, clientCert, clientKey, tlsVerify,
+                username, password, passwordFile, function);
         return new Client(created.fields(), credentials);
     }
 }

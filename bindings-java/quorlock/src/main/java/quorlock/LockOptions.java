@@ -59,6 +59,6 @@ public abstract sealed class LockOptions<S> permits Lock, Election, RunOnce, Sch
 
     /** Sets a description of the holder, at most 256 bytes. Defaults to the client's setting. */
     public final S label(@Nullable String label) {
-        return with(new Values(options.ttl, options.waitTime, options.renew, options.maxHold, label));
+        return with(new Values(options.ttl, options.waitTime, options.renew, options.maxHold, Limits.cut(label)));
     }
 }

@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.Arrays;
+import java.util.Collections;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import quorlock.Client;
@@ -22,6 +23,16 @@ class ValidationTest extends ServerTest {
     private static void assertInvalid(String message, Executable call) {
         String actual = assertThrows(InvalidArgumentException.class, call).getMessage();
         assertTrue(actual.contains(message), actual);
+    }
+
+    @Test
+    void oversizedArgumentsAreRefusedByTheirStart() {
+        String huge = "\uD83D\uDD12".repeat(5_000_000);
+        assertInvalid("must be at most 256 bytes", () -> client.lock("a").label(huge).tryAcquire());
+        assertInvalid("must be at most 1024 bytes", () -> Client.builder("memory://limits").prefix(huge).build());
+        // Copies of these lists would not fit in memory.
+        assertInvalid("must be at most 1024 bytes", () -> client.lockAll(Collections.nCopies(1000, huge)).tryAcquire());
+        assertInvalid("more than 1000", () -> client.lockAll(Collections.nCopies(Integer.MAX_VALUE, "a")).tryAcquire());
     }
 
     @Test
