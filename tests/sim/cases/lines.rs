@@ -3,6 +3,7 @@
 use crate::support::*;
 use futures_util::future::join_all;
 use quorlock::ErrorKind::Unavailable;
+use quorlock::memory_parts::Reply;
 use quorlock::{Lock, Result};
 use quorlock_sim::case::*;
 use std::{cell::RefCell, rc::Rc};
@@ -167,6 +168,92 @@ fn a_stopped_client_blocks_non_blocking_callers_for_one_claim_window() {
             assert!(kind(&holder).try_acquire().await.unwrap().is_none());
             advance(ms(20)).await;
             assert!(kind(&holder).try_acquire().await.unwrap().is_some());
+        });
+    }
+}
+
+/// Puts entries ahead of the only waiter. They have its client's ID, but that client does not know them.
+fn add_forgotten_entries(count: usize) {
+    for server in servers() {
+        let queue = server.keys().into_iter().find(|key| key.ends_with(":queue")).unwrap();
+        let Reply::List(waiters) = server.run(&format!("ZRANGE {queue} 0 0")) else {
+            panic!("ZRANGE returns an array")
+        };
+        let Reply::Text(token) = &waiters[0] else { panic!("a token is a string") };
+        let token = str::from_utf8(token).unwrap();
+        for number in 0..count {
+            server.run(&format!("ZADD {queue} {number} {}{number:040x}{}", &token[..33], &token[73..]));
+        }
+    }
+}
+
+#[test]
+fn forgotten_entries_of_the_callers_client_delay_it_only_until_its_next_check() {
+    for (kind, servers) in kinds_and_servers() {
+        case(servers, async || {
+            let (holder, forgetful, served) = (client().await, client().await, Served::default());
+            let held = kind(&holder).acquire().await.unwrap();
+            let mut tasks = crowd(&forgetful, kind, 0..1, &served).await;
+            add_forgotten_entries(20);
+            tasks.extend(crowd(&forgetful, kind, 1..5, &served).await);
+            advance(ms(1_500)).await;
+            drop(held);
+            takes(1_000..=6_100, assert_all_served(tasks)).await;
+            assert_eq!(*served.borrow(), Vec::from_iter(0..5));
+        });
+    }
+}
+
+#[test]
+fn forgotten_entries_block_the_non_blocking_callers_of_their_client_for_one_claim_window() {
+    for kind in KINDS {
+        case(Single, async || {
+            let (holder, forgetful) = (client().await, client().await);
+            let held = kind(&holder).acquire().await.unwrap();
+            let cancelled = crowd(&forgetful, kind, 0..1, &Served::default()).await;
+            add_forgotten_entries(20);
+            cancelled.into_iter().for_each(Task::cancel);
+            advance(ms(20)).await;
+            drop(held);
+            advance(ms(990)).await;
+            assert!(kind(&forgetful).try_acquire().await.unwrap().is_none());
+            advance(ms(20)).await;
+            assert!(kind(&forgetful).try_acquire().await.unwrap().is_some());
+        });
+    }
+}
+
+#[test]
+fn waiters_that_their_own_client_passes_over_rejoin_immediately() {
+    for (kind, servers) in kinds_and_servers() {
+        case(servers, async || {
+            let (holder, forgetful, served) = (client().await, client().await, Served::default());
+            let held = kind(&holder).acquire().await.unwrap();
+            let mut tasks = crowd(&forgetful, kind, 0..1, &served).await;
+            add_forgotten_entries(20);
+            tasks.extend(crowd(&forgetful, kind, 1..5, &served).await);
+            advance(ms(1_500)).await;
+            drop(held);
+            advance(ms(1_100)).await;
+            drop(kind(&forgetful).try_acquire().await.unwrap());
+            takes(0..=50, assert_all_served(tasks)).await;
+            assert_eq!(*served.borrow(), Vec::from_iter(0..5));
+        });
+    }
+}
+
+#[test]
+fn after_a_pause_only_the_waiter_that_missed_its_handoff_is_overtaken() {
+    for (kind, servers) in kinds_and_servers() {
+        case(servers, async || {
+            let (holder, stopped, served) = (client().await, client().await, Served::default());
+            let held = kind(&holder).acquire().await.unwrap();
+            let tasks = crowd(&stopped, kind, 0..20, &served).await;
+            stopped.pause(secs(2));
+            drop(held);
+            takes(2_000..=2_100, assert_all_served(tasks)).await;
+            served.borrow_mut().retain(|number| *number != 0);
+            assert_eq!(*served.borrow(), Vec::from_iter(1..20));
         });
     }
 }

@@ -14,7 +14,7 @@ if stored_fence < new_fence then
   redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, 0))
 end
 if redis.call('EXISTS', queue_key) == 0 then return 1 end
-remove_expired()
+remove_expired(prefix)
 local head = admit_waiters(prefix, window_ms)
 if head then notify_first(prefix, next_expiry_ms(), head) end
 return 1

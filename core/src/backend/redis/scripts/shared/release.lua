@@ -5,7 +5,7 @@ local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
 delay_ms = tonumber(delay_ms) or 0
 -- include lib/handoff_defaults.lua
 -- include lib/shared_lock.lua
-if remove_expired() then return 0 end
+if remove_expired(prefix) then return 0 end
 local is_delayed = delay_ms > 0 and is_holder(token)
 local was_holder = remove_holder(token)
 if is_delayed then add_holder(token, delay_ms) end

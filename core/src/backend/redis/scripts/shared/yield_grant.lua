@@ -2,7 +2,7 @@
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, fence, ticket, window_ms, prefix, quorum_us = unpack(ARGV)
 -- include lib/shared_lock.lua
-remove_expired()
+remove_expired(prefix)
 if not is_holder(token) or (mode_of(token) == 'w' and redis.call('GET', fence_key) ~= fence) then
   return {0, next_expiry_ms(), -1, 0}
 end
