@@ -169,6 +169,19 @@ fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_timeout() {
 }
 
 #[test]
+fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_ttl() {
+    for ttl in [100, 250, 400] {
+        case(Sentinels, async || {
+            let options = |it: ClientBuilder| it.ttl(ms(ttl));
+            drop(takes(ttl / 2..=ttl / 2 + 10, acquire(&client_behind_nat(options), "a", NO_WAIT)).await.unwrap());
+            let client = client_behind_nat(options);
+            let both = client.lock_all(["{b}1", "{b}2"], LockOptions::default()).unwrap().wait(NO_WAIT);
+            drop(takes(ttl / 2..=ttl / 2 + 14, client.spawn(both.acquire())).await.unwrap());
+        });
+    }
+}
+
+#[test]
 fn a_short_timeout_of_another_first_call_also_allows_for_unreachable_sentinels() {
     case(Sentinels, async || {
         let client = client_behind_nat(|it| it);

@@ -48,7 +48,10 @@ impl Inner {
             let ready = match self.ready() {
                 Some(ready) => ready,
                 None => {
-                    call.wait_deadline.inspect(|deadline| self.note_deadline(*deadline, REQUEST_ROUND_TRIPS));
+                    // A new lease's TTL runs from before the connection.
+                    for deadline in call.wait_deadline.into_iter().chain(call.new_lease_ttl.map(|ttl| started + ttl)) {
+                        self.note_deadline(deadline, REQUEST_ROUND_TRIPS);
+                    }
                     let ready = self.wait_for_session(started, self.timeouts.connect()).await;
                     if !sent {
                         deadline = Instant::now() + self.timeouts.after_connect(started.elapsed()) + allowance;
