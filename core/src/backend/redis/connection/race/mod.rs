@@ -49,7 +49,7 @@ impl Connector {
     {
         let (stages, mut changes) = watch::channel(Vec::new());
         let (mut running, mut starts_next) = (FuturesUnordered::new(), true);
-        // The outcome of the race, once the connected attempts before this position have ended.
+        // The outcome of the race, once the attempts before this position have started, and the connected ones have ended.
         let mut pending: Option<(usize, Winner<T>)> = None;
         // The outcome if no address leads to anything but a replica.
         let mut last_resort = Err(BackendError::not_sent("no address"));
@@ -89,6 +89,8 @@ impl Connector {
                     let waits_for = if is_final { position } else { addresses.len() };
                     if is_final {
                         stage = Stage::Final;
+                    } else {
+                        starts_next = true;
                     }
                     if result.is_err() {
                         self.resolver.record_outcome(address, false);
@@ -100,8 +102,9 @@ impl Connector {
             }
             stages.send_modify(|stages| stages[position] = stage);
             let is_connected = |stage: &Stage| (Stage::Connected..Stage::Ended).contains(stage);
-            let is_settled =
-                |(waits_for, _): &mut (usize, _)| !stages.borrow().iter().take(*waits_for).any(is_connected);
+            let is_settled = |(waits_for, _): &mut (usize, _)| {
+                stages.borrow().get(..*waits_for).is_some_and(|earlier| !earlier.iter().any(is_connected))
+            };
             if let Some((_, outcome)) = pending.take_if(is_settled) {
                 return outcome;
             }

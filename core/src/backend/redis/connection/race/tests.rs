@@ -151,3 +151,29 @@ async fn behind_a_frozen_address_a_refused_password_goes_to_no_further_one() {
     let error = dial(&name(Some("wrong"), &addresses)).await.unwrap_err();
     assert_eq!((error.permanent, logins.count()), (true, 1), "{error:?}");
 }
+
+/// Returns an address that closes each connection after sending `reply`.
+async fn closing(reply: &'static str) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            drop((client.read(&mut [0; 1 << 12]).await, client.write_all(reply.as_bytes()).await));
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn addresses_that_are_full_or_close_the_connection_are_passed_over() {
+    for (password, args) in [(None, &[][..]), (Some(PASSWORD), &PROTECTED[..])] {
+        let (replica, primary) = (Server::replica(args), Server::start(args));
+        let sick = [closing("-ERR max number of clients reached\r\n").await, closing("").await];
+        for first in [&sick[..1], &sick[1..], &sick, &[sick[0], replica.address, sick[1]]] {
+            let addresses = [first, &[primary.address]].concat();
+            assert_eq!(dial(&name(password, &addresses)).await.unwrap(), primary.address, "{addresses:?}");
+        }
+        assert_eq!(dial_sentinel(&name(password, &[sick[0], sick[1], primary.address])).await, primary.address);
+        assert!(!dial(&name(password, &sick)).await.unwrap_err().permanent);
+    }
+}
