@@ -65,7 +65,7 @@ PYTEST_SUITES := $(PYTEST) --timeout 240 --ignore $(TRAFFIC)
 
 # One overloaded lock keeps its clients and its server busy on more than one core, so these run one at a time.
 .PHONY: test-traffic
-test-traffic: $(OUTSIDE_NEEDS) mysql-servers ## the part of test-backends that needs an idle machine (internal)
+test-traffic: $(OUTSIDE_NEEDS) mysql-servers ## the part of test-backends that needs an idle machine
 	$(PYTEST) -n 0 --timeout 240 $(TRAFFIC)
 
 .PHONY: test-backends test-cli test-integrations
@@ -107,3 +107,23 @@ test-operations: $(OUTSIDE_NEEDS) setup-iproute mysql-servers $(TARGET)/etcd-3.5
 store-mutants: setup-curator setup-redis setup-databases testbed ## inject bugs into the database backends, and check that a test on a real server finds each
 	$(MAKE) PROFILE=ci $(TARGET)/test-python/.ci
 	$(TARGET)/test-python/bin/python tests/backends/mutants.py
+
+# The last release is built by its own Makefile. Its commit never changes, so neither step is repeated.
+LAST_RELEASE_TREE := $(TARGET)/releases/$(shell sed -n 's/^LAST_RELEASE = "\(.*\)"/\1/p' tests/compatibility/releases.py)
+$(TARGET)/releases/%/.extracted:
+	$(REQUIRE_GIT)
+	@git cat-file -e '$*^{commit}' || { echo "this clone lacks the released commit $*: run git fetch --unshallow" >&2; exit 1; }
+	@rm -rf $(@D) && mkdir -p $(@D)
+	git archive $* | tar -x -C $(@D)
+	@touch $@
+
+$(LAST_RELEASE_TREE)/venv/.made: $(LAST_RELEASE_TREE)/.extracted bindings-python/requirements-test.txt | setup-build
+	env -u CARGO_TARGET_DIR $(PLAIN_MAKE) -C $(LAST_RELEASE_TREE) wheel PROFILE=ci
+	tools/venv.sh $(@D) $(LAST_RELEASE_TREE)/target/dist/ci/*.whl $$(grep -hE '^redis==' $(REQUIREMENTS))
+	@touch $@
+
+.PHONY: last-release test-mixed-versions
+last-release: $(LAST_RELEASE_TREE)/venv/.made ## build the last release's wheel, and install it into target/releases/COMMIT/venv
+
+test-mixed-versions: $(OUTSIDE_NEEDS) mysql-servers last-release ## test that this version and the last release share every primitive on every backend
+	$(PYTEST_SUITES) -n 4 tests/mixed_versions

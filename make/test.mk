@@ -16,7 +16,7 @@ STATIC := lint header mutants-build
 CI_TESTS := compatibility-fast java-lint java-fast
 
 # The parts that `make test-all` adds to those.
-SLOW := python-slow node-slow outside-slow rust-slow model
+SLOW := python-slow node-slow outside-slow mixed-versions rust-slow model
 # These run one at a time, because they replace or install the libraries in target/ci.
 INSTALLING := faults c-slow compatibility-slow java demo first-run examples recipes bench worker-threads runtimes
 # These have no deadlines.
@@ -66,7 +66,7 @@ ci: ## run what every change must pass: `make test`, lint, Java's quick tests an
 	$(REQUIRE_GIT)
 	@failed=0; $(MAKE) test || failed=1; $(MAKE) ci-checks || failed=1; exit $$failed
 
-ci-checks: ## run what `make ci` adds to `make test` (internal)
+ci-checks: ## run what `make ci` adds to `make test`
 	@$(MAKE) test-parts PARTS='$(ALL_CI)'
 
 .PHONY: test-all
@@ -95,7 +95,7 @@ test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
 	  --alone $(call lane,$(TIMING) $(PORTS) $(ALONE))
 
 .PHONY: parts-matrix
-parts-matrix: ## print the PARTS of each job of the workflow test-all.yml, as JSON (internal)
+parts-matrix: ## print the PARTS of each job of the workflow test-all.yml, as JSON
 	@printf '"%s"\n' $(foreach list,$(MATRIX),'$($(list))') | paste -sd , | sed 's/.*/[&]/'
 
 # These tests mostly sleep, so two languages run at a time.

@@ -1,7 +1,6 @@
 """What exclusive, `--shared` and `--permits` jobs guarantee together, on every backend that has them."""
 
 import re
-import contextlib
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,7 +8,7 @@ from pathlib import Path
 import pytest
 from bed import Bed
 from programs import eventually
-from quorlock import Client, LockBusyError
+from quorlock import Client
 from shared_fixtures import on_backends
 
 from .helpers import AWAIT_GO, Start, with_builds
@@ -116,35 +115,6 @@ def test_a_job_whose_permit_is_broken_while_it_waits_gets_another(run: Start, cl
     assert client.semaphore("job", 1).available() == 0
     job.type("\n")
     job.exits()
-
-
-@contextlib.contextmanager
-def earlier_version(client: Client, *, shared: bool) -> Iterator[None]:
-    """Holds what a job of an earlier version holds, acquired in the same steps."""
-    rw_lock = client.rw_lock("job")
-    with contextlib.ExitStack() as held:
-        if shared:
-            with client.lock("job", wait=0, label=TURNSTILE_LABEL):
-                held.enter_context(rw_lock.read(wait=0))
-        else:
-            held.enter_context(client.lock("job", wait=0))
-            rw_lock.write(wait=0).acquire().release()
-        yield
-
-
-@everywhere
-def test_jobs_of_an_earlier_version_conflict_with_ours(run: Start, client: Client, shared_flags: list[str]) -> None:
-    for flags in [[], *([flag] for flag in shared_flags)]:
-        for shared in (False, True):
-            coexist = shared and bool(flags)
-            with earlier_version(client, shared=shared):
-                run("true", *flags).exits(0 if coexist else 75)
-            job = run(HOLD, "--wait=1m", *flags)
-            job.expect("started")
-            with contextlib.nullcontext() if coexist else pytest.raises(LockBusyError), earlier_version(client, shared=shared):
-                pass
-            job.type("\n")
-            job.exits()
 
 
 @pytest.mark.parametrize("flags", [[], ["--shared"], ["--permits=2"], ["--once=1h"]])
