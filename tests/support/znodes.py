@@ -71,6 +71,10 @@ class Znodes:
         """Returns how often the node's data was written."""
         return int.from_bytes(self.call(4, path, bytearray(1))[-36:-32], "big")
 
+    def last_transaction(self, path):
+        """Returns the ID of the transaction that last wrote the node's data."""
+        return int.from_bytes(self.call(4, path, bytearray(1))[-60:-52], "big")
+
     def count(self, path):
         """Returns the number of children."""
         return int.from_bytes(self.call(4, path, bytearray(1))[-12:-8], "big")

@@ -3,28 +3,9 @@
 --     GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO the_user;
 -- All times are microseconds by this server's clock. Keys are bytes, so the database's encoding does not matter.
 --
--- Glossary. Older clients use these stored names, so they cannot change.
---   places   The table of holders and waiters, one row each. A row with a `fence` is a holder, and one without is a waiter.
---     token    The owner token of one acquire. Its first 32 characters identify the client.
---     weight   How much of the lock the row takes: its permits, 1 for a reader, or 2^32 for an exclusive lock.
---     room     The capacity: the semaphore's limit as this client has configured it, and otherwise 2^32.
---     ticket   The position in the FIFO queue.
---     ends     The expiry time, also in `kept`.
---     called   Whether the waiter has been notified that it can acquire the lock.
---   names    The table with the last fencing token (`fence`) of each key, and the `day` of that token.
---   kept     The table of small values that expire, such as job results.
---   take, outdate, look, keep, keys   The operations acquire, next_fence, inspect, write and scan of DatabaseSession (database/session.rs).
---   enter, fits, wake, lift, sweep    Helpers: serialize on a key, check admission, notify waiters, raise a fence, delete old rows.
---   Parameters: k is the key, t the token, `weighs` the weight, `knows` the capacity, `what` a label or value, `claim` the claim window,
---     `stay` the ticket to queue with (0 for a new one, NULL not to queue), `rest` the lock delay, `giver` the previous owner's token,
---     `under` the lock that must be held, `lowest` the least fence to set, `below` the fence under which holders are removed,
---     and `tell_next` whether to notify a waiter that cannot be admitted yet.
---   Results: `got` and `has` are a fence, `ahead` the number of earlier waiters, `number` the ticket, `ask_in` the time until the next
---     attempt, `ours` whether the token holds the lock, `who` a token, and `lasts` the remaining time.
---
 -- The comment on quorlock.places holds the version; version 1 has no comment. Clients of all versions share the schema, so a new version
 -- must keep the name, parameters and meaning of every function. Replacing a function keeps its grants.
-BEGIN ISOLATION LEVEL READ COMMITTED;
+BEGIN;
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 SET LOCAL lock_timeout = '3s';
@@ -52,9 +33,10 @@ BEGIN
     RAISE insufficient_privilege USING MESSAGE = format('the schema quorlock is empty and belongs to the user %I', creator.rolname);
   END IF;
 
-  -- `day` rarely changes, so a new fence usually updates no index.
+  -- `day` is that of the fence. It seldom changes, so that a new fence mostly touches no index.
   CREATE TABLE quorlock.names (key bytea PRIMARY KEY, fence bigint NOT NULL, day integer NOT NULL) WITH (fillfactor = 50);
   CREATE INDEX ON quorlock.names (day);
+  -- Without a fence it waits. `called`: it has been told to come.
   CREATE TABLE quorlock.places (key bytea, token text COLLATE "C", weight bigint NOT NULL, room bigint NOT NULL, ticket bigint NOT NULL,
     fence bigint, ends bigint NOT NULL, label bytea NOT NULL, called boolean NOT NULL DEFAULT false, PRIMARY KEY (key, token));
   CREATE TABLE quorlock.kept (key bytea PRIMARY KEY, value bytea NOT NULL, ends bigint NOT NULL);
@@ -133,7 +115,8 @@ BEGIN
   DELETE FROM places WHERE ctid = ANY (ARRAY(SELECT ctid FROM places WHERE ends < now - 86400000000 LIMIT 1024 FOR UPDATE SKIP LOCKED));
 END $$;
 
--- The operations of DatabaseSession in database/session.rs.
+-- The operations of DatabaseSession in database/session.rs. There, take is acquire, outdate is next_fence, look is inspect, keep is write,
+-- and keys is scan. The table `places` has the holders and waiters, `names` the last fences, and `kept` the small values.
 --
 -- Each use of a lock leaves a dead index entry. A plain index scan marks it as dead, but bitmap scans would follow it until the next vacuum.
 
@@ -264,7 +247,7 @@ DO $$
 DECLARE
   database_owner text := coalesce(to_regrole('pg_database_owner'), (SELECT datdba::regrole FROM pg_database WHERE datname = current_database()));
 BEGIN
-  -- pg_read_all_data has USAGE on every schema, which must not allow breaking a lock. An upgrade leaves the grants as they are.
+  -- Who may read all data has USAGE on every schema, and must not break a lock by that. An upgrade leaves the grants as they are.
   IF current_setting('quorlock.is_new')::boolean THEN
     REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock FROM PUBLIC;
   END IF;

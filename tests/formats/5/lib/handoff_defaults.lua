@@ -1,2 +1,0 @@
--- A client omits these arguments if it has the default claim_window and prefix.
-window_ms, prefix = window_ms or '1000', prefix or 'lock:'
