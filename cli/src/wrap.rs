@@ -1,14 +1,23 @@
 //! Wraps text to the width of the terminal.
 
 use std::io::{self, IsTerminal};
-use terminal_size::terminal_size_of;
 
-/// The width of a terminal that reports no size.
 const DEFAULT_WIDTH: usize = 80;
 
 /// Returns the width of stdout, or `None` if it is not a terminal.
 pub(crate) fn terminal_width() -> Option<usize> {
-    io::stdout().is_terminal().then(|| terminal_size_of(io::stdout()).map_or(DEFAULT_WIDTH, |size| size.0.0.into()))
+    let width = reported_width().filter(|width| *width > 0).or_else(|| std::env::var("COLUMNS").ok()?.parse().ok());
+    io::stdout().is_terminal().then(|| width.unwrap_or(DEFAULT_WIDTH))
+}
+
+#[cfg(unix)]
+fn reported_width() -> Option<usize> {
+    Some(rustix::termios::tcgetwinsize(io::stdout()).ok()?.ws_col.into())
+}
+
+#[cfg(not(unix))]
+fn reported_width() -> Option<usize> {
+    None
 }
 
 /// Wraps `text`, which starts in `column`, and indents its further lines. A command in backticks stays on one line, so that it can be copied.
