@@ -134,6 +134,11 @@ class TestExactKeys:
         store("job", TOKEN, 300)
         assert client.acquire("job").fence > ahead
 
+    def test_a_break_continues_above_the_fence_that_inspect_shows(self, client, store, ahead):
+        store(f"{KEY}:fence", ahead)
+        store("job", TOKEN)
+        assert client.inspect("job").fence == ahead < client.break_lock("job") < client.acquire("job").fence
+
     def test_an_export_is_adopted(self, client, store, ahead):
         store(f"{KEY}:fence", ahead)
         store("job", TOKEN)
