@@ -109,7 +109,7 @@ store-mutants: setup-curator setup-redis setup-databases testbed ## inject bugs 
 	$(TARGET)/test-python/bin/python tests/backends/mutants.py
 
 # The last release is built by its own Makefile. Its commit never changes, so neither step is repeated.
-LAST_RELEASE_TREE := $(TARGET)/releases/$(shell sed -n 's/^LAST_RELEASE = "\(.*\)"/\1/p' tests/compatibility/releases.py)
+LAST_RELEASE_TREE := $(TARGET)/releases/$(shell sed -n 's/^LAST_RELEASE = "\(.*\)"/\1/p' tests/compatibility/releases.py 2>/dev/null)
 $(TARGET)/releases/%/.extracted:
 	$(REQUIRE_GIT)
 	@git cat-file -e '$*^{commit}' || { echo "this clone lacks the released commit $*: run git fetch --unshallow" >&2; exit 1; }
