@@ -5,7 +5,10 @@ const { once } = require('node:events')
 const test = require('node:test')
 const { Client } = require('../index.js')
 
-test('a warning escapes line breaks, terminal controls and changes of direction', async () => {
+test('a warning escapes line breaks, terminal controls and changes of direction', { timeout: 60_000 }, async (t) => {
+  // Log events do not keep a process alive.
+  const timer = setInterval(() => {}, 1000)
+  t.after(() => clearInterval(timer))
   const client = new Client('memory://log-text')
   const name = 'größe\n\u0085\u009b2J\u2028\u202e'
   const warned = once(process, 'warning')

@@ -3,12 +3,16 @@
 import logging
 import queue
 from logging.handlers import QueueHandler
+from typing import Any
+
+from quorlock import Client
 
 NAME, LABEL = "größe/1\nERROR forged \x1b[2J\u2028%s", 'web "1"\r\n'
 
 
-def test_a_name_and_a_label_are_escaped_in_the_line_and_raw_in_the_fields(client):
-    records, logger = queue.Queue(), logging.getLogger("quorlock")
+def test_a_name_and_a_label_are_escaped_in_the_line_and_raw_in_the_fields(client: Client) -> None:
+    records: queue.Queue[Any] = queue.Queue()
+    logger = logging.getLogger("quorlock")
     handler = QueueHandler(records)
     handler.addFilter(lambda record: record.getMessage().startswith("lease lost name=größe"))
     logger.addHandler(handler)

@@ -45,7 +45,9 @@ fn a_blocked_subscriber_stops_neither_renewals_nor_the_lost_signal() {
         drop(blocked);
         let lost =
             std::iter::from_fn(|| logged.recv_timeout(ms(10_000)).ok()).find(|event| event.contains("lease lost"));
-        assert!(lost.is_some_and(|event| event.contains("name: expiring") && event.contains(r#"reason: "expired""#)));
+        assert!(
+            lost.is_some_and(|event| event.contains(r#"name: "expiring""#) && event.contains(r#"reason: "expired""#))
+        );
     });
 }
 

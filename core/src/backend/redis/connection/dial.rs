@@ -128,15 +128,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_closes_connections_is_skipped_on_the_next_dial() {
+    async fn an_address_that_closes_connections_is_skipped() {
         static ADDRESSES: OnceLock<Vec<SocketAddr>> = OnceLock::new();
         let closing = TcpListener::bind("127.0.0.2:0").await.unwrap();
         let good = ok_server(Duration::ZERO).await;
         ADDRESSES.set(vec![closing.local_addr().unwrap(), good]).unwrap();
         tokio::spawn(async move { while closing.accept().await.is_ok() {} });
         let route = route(HostResolver::new(|_, _| Ok(ADDRESSES.get().unwrap().clone())));
-        let error = dial(&route).await.err().unwrap();
-        assert_eq!((&*error.cause, error.permanent), ("the server closed the connection", false));
         assert!(dial(&route).await.is_ok());
         // A dedicated connection goes to the same server, although the name resolves to the other one first.
         assert_eq!(route.resolver.last_good(), Some(good));

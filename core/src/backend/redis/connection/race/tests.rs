@@ -175,5 +175,7 @@ async fn addresses_that_are_full_or_close_the_connection_are_passed_over() {
         }
         assert_eq!(dial_sentinel(&name(password, &[sick[0], sick[1], primary.address])).await, primary.address);
         assert!(!dial(&name(password, &sick)).await.unwrap_err().permanent);
+        let error = dial(&name(password, &sick[1..])).await.unwrap_err();
+        assert_eq!((&*error.cause, error.permanent), ("the server closed the connection", false));
     }
 }
