@@ -34,7 +34,8 @@ export interface ClientOptions {
   maxTtl?: number | null | undefined
   /**
    * If true, a restarted server does not vote until any lock that it forgot has expired. If false, it votes immediately. By
-   * default, a quorum is guarded against a minority restarting, and a single server is not guarded.
+   * default, a quorum is guarded against a minority restarting, and a single server is not guarded. False also accepts
+   * servers that evict held locks.
    */
   restartGuard?: boolean | null | undefined
   /** How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0. */

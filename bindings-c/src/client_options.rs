@@ -41,7 +41,8 @@ pub struct quorlock_client_options {
     /// TTL. Elsewhere, longer TTLs are rejected if it is set. Default: 60000.
     pub max_ttl_ms: u32,
     /// With 1, a restarted server does not vote until any lock that it forgot has expired. With 0, it votes immediately. By
-    /// default, a quorum is guarded against a minority restarting, and a single server is not guarded.
+    /// default, a quorum is guarded against a minority restarting, and a single server is not guarded. 0 also accepts servers
+    /// that evict held locks.
     pub restart_guard: u32,
     /// How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0.
     pub confirm_replicas: u32,

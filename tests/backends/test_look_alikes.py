@@ -49,21 +49,27 @@ def version_findings(report: Report) -> list[tuple[str, str]]:
     return [(it["status"], it["detail"]) for it in report.findings if it["check"] == "version"]
 
 
-def assert_unknown(start: Start, url: str, limit: str) -> None:
+def assert_unknown(start: Start, url: str, limit: str, *flags: str) -> None:
     """`version` names the limit, and fails only a strict run. Clients still get locks."""
-    report = Report(start, "--url", url)
+    report = Report(start, "--url", url, *flags)
     [(status, detail)] = version_findings(report)
     assert status == "unknown" and limit in detail, report
     others = ",".join({"latency"} | report.checks("risk") | report.checks("unknown") - {"version"})
-    doctor = ["quorlock", "doctor", "--url", url, "--accept", others]
+    doctor = ["quorlock", "doctor", "--url", url, "--accept", others, *flags]
     start(*doctor).exits(0)
     assert start(*doctor, "--strict").exits(1).err.endswith(",version\n")
-    assert_grants(url)
+    assert_grants(url, restart_guard=False if flags else None)
 
 
-def assert_grants(url: str) -> None:
-    with quorlock.Client(url, server_timeout=3, wait=40) as client:
+def assert_grants(url: str, restart_guard: bool | None = None) -> None:
+    with quorlock.Client(url, server_timeout=3, wait=40, restart_guard=restart_guard) as client:
         assert client.acquire("job").release()
+
+
+def assert_refuses(start: Start, url: str, cause: str) -> None:
+    with quorlock.Client(url, server_timeout=3, wait=40) as client, pytest.raises(quorlock.ServerRefusedError, match=f"{cause}.*restart_guard"):
+        client.acquire("job")
+    assert cause in Report(start, "--url", url).risk("test-lock")
 
 
 def redis_server(url: str) -> SimpleNamespace:
@@ -73,17 +79,15 @@ def redis_server(url: str) -> SimpleNamespace:
 BUILD_FIELDS = rb"redis_git_sha1:.*\n.*\nredis_build_id:\w+"
 
 
-@pytest.mark.parametrize(
-    ("kind", "name", "limit"),
-    [
-        (OldGarnet, b"garnet_version:1.0.46\r\nserver_name:garnet", "--lua-transaction-mode"),
-        (Dragonfly, b"dragonfly_version:df-v1.30.3", "disable-atomicity"),
-    ],
-    ids=["Garnet", "Dragonfly"],
-)
-def test_scripts_that_may_not_be_atomic_are_unknown(start: Start, url: str, kind: type[Rewrites], name: bytes, limit: str) -> None:
-    with contextlib.closing(kind(redis_server(url), BUILD_FIELDS, name)) as proxy:
-        assert_unknown(start, proxy.url, limit)
+def test_dragonfly_is_unknown(start: Start, url: str) -> None:
+    with contextlib.closing(Dragonfly(redis_server(url), BUILD_FIELDS, b"dragonfly_version:df-v1.30.3")) as proxy:
+        assert_unknown(start, proxy.url, "disable-atomicity")
+
+
+def test_garnet_is_refused_and_unknown_without_the_restart_guard(start: Start, url: str) -> None:
+    with contextlib.closing(OldGarnet(redis_server(url), BUILD_FIELDS, b"garnet_version:1.0.46\r\nserver_name:garnet")) as proxy:
+        assert_refuses(start, proxy.url, "is Garnet")
+        assert_unknown(start, proxy.url, "--lua-transaction-mode", "--restart-guard=false")
 
 
 def test_an_active_replica_is_a_risk_that_fencing_does_not_cover(start: Start, url: str) -> None:
@@ -91,7 +95,8 @@ def test_an_active_replica_is_a_risk_that_fencing_does_not_cover(start: Start, u
         report = Report(start, "--url", proxy.url)
         assert "active replica" in report.risk("version")
         assert [it["fenced"] for it in report.findings if it["check"] == "version"] == [False]
-        assert_grants(proxy.url)
+        assert_refuses(start, proxy.url, "is an active replica")
+        assert_grants(proxy.url, restart_guard=False)
 
 
 def test_valkey_and_a_server_without_info_get_no_finding(start: Start, bed: Bed, url: str) -> None:

@@ -117,7 +117,7 @@ class BaseClient(ProcessBound):
             set back. Only Redis uses it. Defaults to 1 h, or `max_ttl` if that is longer, up to 24 h.
         restart_guard: If True, a restarted server does not vote until any lock that it forgot has expired. If False, it
             votes immediately. By default, a quorum is guarded against a minority restarting, and a single server is not
-            guarded.
+            guarded. False also accepts servers that evict held locks.
         confirm_replicas: How many replicas must confirm an acquire or renewal. Defaults to 0. Not available on a
             quorum.
         ca_file: The certificates to trust for TLS instead of the system's, as a path or PEM content.

@@ -224,9 +224,11 @@ pub(crate) fn using<C, T: Send + 'static>(capability: Option<C>, send: impl FnOn
 pub(crate) trait Observer: Send + Sync {
     /// Delivers a notification from the backend at index `server`. `key` is the lock, if the backend names it.
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification);
-    /// A server has restarted or was replaced, and may have lost locks.
+    /// A server has restarted, was replaced or has evicted keys, and may have lost locks.
     fn server_changed(&self);
     fn holds_leases(&self) -> bool;
+    /// Counts the leases, including those that are being released.
+    fn lease_count(&self) -> u32;
     /// Whether a caller waits in a queue with this token. A waiter sends nothing while it sleeps.
     #[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), allow(dead_code))]
     fn is_waiting(&self, token: &str) -> bool;

@@ -75,7 +75,7 @@ macro_rules! option_setters {
         }
 
         /// Sets whether a restarted server must not vote until any lock that it forgot has expired. By default, a quorum is guarded
-        /// against a minority restarting, and a single server is not guarded.
+        /// against a minority restarting, and a single server is not guarded. False also accepts servers that evict held locks.
         pub fn restart_guard(mut self, restart_guard: bool) -> Self {
             self.options.restart_guard = Some(restart_guard);
             self

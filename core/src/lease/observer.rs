@@ -27,6 +27,10 @@ impl Observer for ClientObserver {
         self.client().is_some_and(|client| client.any_lease(HeldLock::held))
     }
 
+    fn lease_count(&self) -> u32 {
+        self.client().map_or(0, |client| client.lease_count().try_into().unwrap_or(u32::MAX))
+    }
+
     fn is_waiting(&self, token: &str) -> bool {
         self.client().is_some_and(|client| client.wakeups.waiters.locked().contains_key(token))
     }

@@ -94,6 +94,10 @@ impl<L: Registered> Registry<L> {
         self.next_id.load(Ordering::Relaxed)
     }
 
+    pub(super) fn lease_count(&self) -> usize {
+        self.leases.locked().by_id.len()
+    }
+
     pub(super) fn unregister(&self, lease: &L) {
         let mut leases = self.leases.locked();
         for text in lease.key_and_token() {

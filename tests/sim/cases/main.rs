@@ -15,6 +15,7 @@ mod databases;
 mod drain;
 mod drop_ins;
 mod elections;
+mod eviction;
 mod expiry;
 mod failover;
 mod handoff_faults;

@@ -41,6 +41,8 @@ pub struct Node {
     pub last_sent: Us,
     /// The commands and subcommands that its ACL forbids.
     pub denied: Vec<Vec<Bytes>>,
+    /// Its `maxmemory-policy`, if it has a memory limit, and how many keys it reports as evicted.
+    pub eviction: Option<(&'static str, u64)>,
     /// In a scripted case: the time and the name of each command or script that it has run.
     pub commands: Vec<(Us, String)>,
 }
@@ -77,6 +79,7 @@ impl Node {
                 cut_off_since: None,
                 last_sent,
                 denied: Vec::new(),
+                eviction: None,
                 commands: Vec::new(),
             }
         };
@@ -195,8 +198,10 @@ impl World {
         // A primary that is cut off does not see a promotion. Redis counts the lag in whole seconds of its clock.
         let lag = cut_off_since.map(|since| now() / SECOND - since / SECOND).or(is_followed.then_some(0));
         let replica = lag.map(|lag| format!("slave0:state=online,lag={lag}\n")).unwrap_or_default();
+        let memory = |(policy, count)| format!("maxmemory:1\nmaxmemory_policy:{policy}\nevicted_keys:{count}\n");
+        let memory = self.nodes[node].eviction.map(memory).unwrap_or_default();
         Reply::text(format!(
-            "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n{replica}\
+            "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n{replica}{memory}\
              master_replid:{id}\nmaster_replid2:{former}\nserver_time_usec:{}\n",
             clock.read()
         ))

@@ -2,6 +2,7 @@
 
 mod acl;
 mod cluster;
+mod eviction;
 mod failover;
 mod fast_paths;
 mod handshake;

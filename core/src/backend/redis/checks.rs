@@ -1,5 +1,6 @@
 //! Judges the settings of one Redis server, from its replies to INFO and CONFIG GET. It uses no I/O.
 
+use super::info::Imitation;
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{COST_OF_MOVING, Check, NO_COST, Remedy, Risk};
 use std::time::Duration;
@@ -89,18 +90,20 @@ pub(super) struct Protection {
 
 /// Judges a server that is not Redis and is known to be unsafe. Returns `None` for any other.
 pub(super) fn look_alike(info: &Facts) -> Option<Verdict> {
-    if info.text("role").is_ok_and(|role| role == "active-replica") {
-        return Some(risk_if(true, ACTIVE_REPLICA, "the server is an active replica"));
-    }
-    // Neither server reports the setting that decides whether its scripts are atomic.
-    let limits = [
-        ("garnet_version", "on Garnet, two clients can hold one lock unless it runs with --lua-transaction-mode"),
-        (
-            "dragonfly_version",
-            "on Dragonfly, two clients can hold one lock if --default_lua_flags has disable-atomicity",
-        ),
-    ];
-    limits.into_iter().find(|(field, _)| info.text(field).is_ok()).map(|(_, limit)| checks::look_alike(limit))
+    // Neither Garnet nor Dragonfly reports the setting that decides whether its scripts are atomic.
+    let limit = match Imitation::of(info) {
+        Some(Imitation::ActiveReplica) => {
+            return Some(risk_if(true, ACTIVE_REPLICA, "the server is an active replica"));
+        }
+        Some(Imitation::Garnet) => {
+            "on Garnet, two clients can hold one lock unless it runs with --lua-transaction-mode"
+        }
+        None if info.text("dragonfly_version").is_ok() => {
+            "on Dragonfly, two clients can hold one lock if --default_lua_flags has disable-atomicity"
+        }
+        None => return None,
+    };
+    Some(checks::look_alike(limit))
 }
 
 pub(super) fn eviction(info: &Facts) -> Verdict {

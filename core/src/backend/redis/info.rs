@@ -31,6 +31,23 @@ pub(crate) struct Info {
     pub uptime: Duration,
     /// `maxmemory-policy`, if the server evicts keys when it is full.
     pub eviction_policy: Option<String>,
+    pub imitation: Option<Imitation>,
+}
+
+/// A server that speaks the protocol of Redis, but whose locks are not exclusive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Imitation {
+    ActiveReplica,
+    Garnet,
+}
+
+impl Imitation {
+    pub(super) fn of(info: &Facts) -> Option<Imitation> {
+        if info.text("role").is_ok_and(|role| role == "active-replica") {
+            return Some(Imitation::ActiveReplica);
+        }
+        info.text("garnet_version").is_ok().then_some(Imitation::Garnet)
+    }
 }
 
 /// A hash of `run_id`, which identifies one start of one server.
@@ -48,9 +65,15 @@ impl RunId {
     }
 }
 
-/// Reads all fields. The caller must keep polling the connection's driver.
-pub(crate) async fn fetch(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
-    Ok(confirm_cluster(read_sections(connection, &["server", "replication", "memory"]).await?, connection).await)
+/// Reads all fields in one round trip. `is_cluster` needs [`confirm_cluster`]. The caller must keep polling the connection's driver.
+pub(super) async fn fetch(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
+    read_sections(connection, &["server", "replication", "memory"]).await
+}
+
+/// Reads how many keys the server has evicted since its start.
+pub(super) async fn evicted_keys(connection: &MultiplexedConnection) -> Option<u64> {
+    let stats = send_command(connection.clone(), redis::cmd("INFO").arg("stats")).await.ok()?;
+    Facts(Ok(into_string(stats))).get("evicted_keys").ok()
 }
 
 /// Reads the role and the mode. All fields are empty if the server does not report them.
@@ -66,7 +89,7 @@ async fn read_sections(connection: &MultiplexedConnection, sections: &[&str]) ->
 }
 
 /// Envoy reports `redis_mode:cluster` whatever is behind it. Unlike a node, it reports no role, or cannot answer CLUSTER INFO.
-async fn confirm_cluster(mut info: Info, connection: &MultiplexedConnection) -> Info {
+pub(super) async fn confirm_cluster(mut info: Info, connection: &MultiplexedConnection) -> Info {
     info.is_cluster &= !info.role.is_empty();
     if info.is_cluster
         && let Err(error) = send_command(connection.clone(), redis::cmd("CLUSTER").arg("INFO")).await
@@ -163,6 +186,7 @@ fn parse(reply: &str) -> Info {
         role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
         uptime: Duration::from_secs(uptime.saturating_sub(1)),
         eviction_policy: matches!(checks::eviction(&facts), Ok((Some(_), _))).then(|| field("maxmemory_policy")),
+        imitation: Imitation::of(&facts),
     }
 }
 

@@ -26,5 +26,6 @@ pub(crate) mod script;
 mod sender;
 mod sentinel;
 mod server;
+mod suitability;
 
 pub(super) use factory::KIND;

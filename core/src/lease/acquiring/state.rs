@@ -109,7 +109,7 @@ impl<'a> AcquireState<'a> {
 
     /// Warns if a drop-in has long been waiting through an outage that started at `since`. The causes must be up to date.
     pub(super) fn warn_of_outage(&self, since: Option<Moment>) {
-        if let Some(since) = since.filter(|_| self.settings.poll_interval.is_some()) {
+        if let Some(since) = since.filter(|_| self.settings.is_drop_in()) {
             let servers = self.client.server_reports(|server| self.causes[server].clone());
             self.client.warn_of_retries(self.name, self.client.clock.now().since(since), &servers);
         }

@@ -26,7 +26,7 @@ impl RecheckSignal {
         }
     }
 
-    /// Reports a restart or failover. This is never throttled, because holders have only a short grace period to restore their locks.
+    /// Reports a restart, a failover or evictions. This is never throttled, because holders have only a short grace period to restore their locks.
     pub(in crate::lease) fn server_changed(&self, at: Moment) {
         self.requested_at.fetch_max(at.0, Ordering::AcqRel);
         self.requested.notify_waiters();

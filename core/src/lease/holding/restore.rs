@@ -181,6 +181,7 @@ impl HeldLock {
             label,
             if_busy,
             new_lease_ttl: None,
+            needs_safe_server: false,
             wait_deadline: None,
             background: true,
             is_claim: false,

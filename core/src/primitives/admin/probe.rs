@@ -86,6 +86,7 @@ async fn probe_server(client: &ClientState, backend: &dyn Backend, locks: &[keys
             label,
             if_busy,
             new_lease_ttl,
+            needs_safe_server: true,
             wait_deadline: None,
             background: false,
             is_claim: false,

@@ -116,6 +116,11 @@ impl Server {
         self.node(|node| node.denied.push(command.split(' ').map(Vec::from).collect()));
     }
 
+    /// Makes INFO report a memory limit with this `maxmemory-policy`, and this many evicted keys.
+    pub fn report_eviction(self, policy: &'static str, evicted_keys: u64) {
+        self.node(|node| node.eviction = Some((policy, evicted_keys)));
+    }
+
     /// Runs a command immediately, as another program would. Its words are separated by spaces, and its name is in upper case.
     pub fn run(self, command: &str) -> Reply {
         let words: Vec<_> = command.split(' ').map(Vec::from).collect();

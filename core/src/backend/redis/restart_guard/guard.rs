@@ -8,6 +8,7 @@ use crate::backend::redis::checks::{self, EVICTS, Protection};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
+use crate::backend::redis::suitability::Suitability;
 use crate::backend::{request::Repair, vote::Vote};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
@@ -58,6 +59,7 @@ pub(crate) struct RestartGuard {
     on_change: Arc<dyn Fn() + Send + Sync>,
     holders_notified: AtomicBool,
     risks: Arc<Risks>,
+    pub suitability: Suitability,
 }
 
 enum Grace {
@@ -97,6 +99,7 @@ impl RestartGuard {
             on_change,
             holders_notified: AtomicBool::new(true),
             risks,
+            suitability: Suitability::new(settings),
         }
     }
 
@@ -188,8 +191,9 @@ impl RestartGuard {
         let roster = OptionFuture::from(self.members.uses_rosters().then(|| self.read_roster(connection)));
         let smaller = (self.members.role == Role::Pinger && self.members.uses_rosters())
             .then_some(async { Roster::read(connection, &roster::key(&self.prefix, self.members.count - 1)).await });
-        let (info, roster, smaller) =
-            tokio::join!(biased; info::fetch(connection), roster, OptionFuture::from(smaller));
+        let info = async { Ok(info::confirm_cluster(self.read_info(connection).await?, connection).await) };
+        let (info, roster, smaller): (Result<_, BackendError>, _, _) =
+            tokio::join!(biased; info, roster, OptionFuture::from(smaller));
         let info = match info {
             Ok(info) if !info.run_id.is_empty() => info,
             Ok(_) => return self.unidentified("the server does not report its uptime", server),
@@ -240,6 +244,17 @@ impl RestartGuard {
             identity: Some(Identity { run: info.run_id, database: route.address.db, uptime, primary_age, roster }),
             write_error,
         })
+    }
+
+    /// Reads INFO in one round trip, and records whether the server is suitable for locks.
+    pub(crate) async fn read_info(&self, connection: &MultiplexedConnection) -> Result<Info, BackendError> {
+        let info = info::fetch(connection).await;
+        match &info {
+            Ok(info) => self.suitability.record(info),
+            Err(error) if !error.code.is_empty() => self.suitability.record_rejected_info(),
+            Err(_) => {}
+        }
+        info
     }
 
     async fn since_promotion(

@@ -20,5 +20,6 @@ mod reconnect;
 mod recovery;
 mod requests;
 mod state;
+mod suitable;
 
 pub(super) use link::Server;

@@ -305,6 +305,8 @@ impl Inner {
         }
         let (inner, current) = (self.clone(), session.clone());
         tasks.push(self.process.executor.spawn(async move { inner.follow_address(&current).await }));
+        let (inner, current) = (self.clone(), session.clone());
+        tasks.push(self.process.executor.spawn(async move { inner.watch_evictions(&current).await }));
         self.guard.notify_holders();
         self.notify_observer();
         let (inner, connection) = (self.clone(), session.connection.clone());

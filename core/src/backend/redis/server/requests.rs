@@ -67,6 +67,10 @@ impl Inner {
             self.guard
                 .check_acquire(call.new_lease_ttl, &self.route)
                 .map_err(|error| BackendError { maybe_applied: sent, ..error })?;
+            if self.doubts_server(call) {
+                let refusal = Box::pin(self.refuse_early(&session, deadline)).await;
+                refusal.map_err(|error| BackendError { maybe_applied: sent, ..error })?;
+            }
             let replies = session.health.replies();
             let is_ping = !is_verified && session.is_stale(&self.timeouts);
             let command = if is_ping { &redis::cmd("PING") } else { eval.as_ref().unwrap_or(call.by_hash()) };
@@ -91,6 +95,9 @@ impl Inner {
                         session.note_reply();
                         if self.timeouts.is_distant() {
                             self.timeouts.record_reply(started.elapsed());
+                        }
+                        if self.doubts_server(call) {
+                            Box::pin(self.refuse_late(Instant::now() + timeout)).await?;
                         }
                         let reply = Reply { value, resent: sent, run_id: session.run_id };
                         if let Some(replicas) = self.route.sentinels.replicas_to_check()
@@ -144,6 +151,9 @@ impl Inner {
         match self.check_reply(&session, call.shape(), reply.map(|mut values| values.pop().unwrap_or(Value::Nil))) {
             Outcome::Value(value) => {
                 session.note_reply();
+                if self.doubts_server(call) {
+                    Box::pin(self.refuse_late(Instant::now() + timeout)).await?;
+                }
                 Ok(Reply { value, resent: false, run_id: session.run_id })
             }
             Outcome::Failed(error) => Err(error),

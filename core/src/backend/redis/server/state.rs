@@ -1,6 +1,7 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
 use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
+use crate::backend::interface::Observer;
 use crate::backend::redis::connection::primary::ServerId;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
@@ -57,6 +58,7 @@ pub(super) struct Inner {
     pub subscriptions: Arc<Subscriptions>,
     pub registration: Arc<Registration>,
     pub pool: Arc<Pool>,
+    pub client: Arc<dyn Observer>,
 }
 
 /// One established connection.
@@ -157,6 +159,7 @@ impl Inner {
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),
             pool: Arc::new(Pool::new(demotion.noticed.clone(), max_age)),
+            client: setup.observer.clone(),
         }
     }
 

@@ -95,6 +95,7 @@ impl QueuedAcquire<'_> {
                 label: self.label(),
                 if_busy,
                 new_lease_ttl: Some(self.settings.ttl),
+                needs_safe_server: !self.settings.is_drop_in(),
                 wait_deadline: self.wait_deadline,
                 background: true,
                 is_claim,

@@ -99,7 +99,10 @@ public final class ClientBuilder {
         return this;
     }
 
-    /** Sets whether a recently restarted server is kept from voting. Defaults to true on a quorum. */
+    /**
+     * Sets whether a restarted server must not vote until any lock that it forgot has expired. By default, a quorum is guarded against a
+     * minority restarting, and a single server is not guarded. False also accepts servers that evict held locks.
+     */
     public ClientBuilder restartGuard(boolean restartGuard) {
         this.restartGuard = restartGuard;
         return this;

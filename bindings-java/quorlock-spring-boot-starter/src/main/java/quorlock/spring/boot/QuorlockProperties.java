@@ -21,7 +21,8 @@ import quorlock.InvalidArgumentException;
  * @param claimWindow How long a waiter has to claim a lock that is handed to it. Defaults to 1s.
  * @param maxTtl Longest TTL that you use, which is how long the restart guard lasts. Defaults to 60s.
  * @param keepFence How long Redis retains the fencing token of a short, uncontended lock. Defaults to 1h.
- * @param restartGuard Whether a recently restarted server is kept from voting. Defaults to true on a quorum.
+ * @param restartGuard Whether a recently restarted server is kept from voting. By default, a quorum is guarded against a minority
+ *     restarting, and a single server is not guarded. False also accepts servers that evict held locks.
  * @param confirmReplicas How many Redis replicas must confirm an acquire or renewal. Defaults to 0.
  * @param caFile Certificates to trust for TLS, as a path, a classpath: or file: location, or PEM content. Defaults to the system's CAs.
  * @param clientCert Client certificate, as a path, a classpath: or file: location, or PEM content.
