@@ -15,6 +15,10 @@ pub struct PlainLock(pub bridge::PlainLock);
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Grant(bridge::Grant);
 
+/// A running `with` block, whose lock is restored after a restart or a failover.
+#[pyclass(frozen, module = "quorlock._quorlock")]
+pub struct PlainBlock(bridge::PlainBlock);
+
 #[pymethods]
 impl PlainLock {
     fn tolerating(&self, outage: Bound<'_, PyAny>) -> PyResult<PlainLock> {
@@ -44,5 +48,20 @@ impl Grant {
     fn kept(&self) -> (&[u8], u64) {
         self.0.keep();
         (&self.0.token, self.0.fence)
+    }
+
+    fn enter_block(&self) -> Option<PlainBlock> {
+        self.0.enter_block().map(PlainBlock)
+    }
+}
+
+#[pymethods]
+impl PlainBlock {
+    fn extended(&self, ms: u64, replaces: bool) {
+        self.0.extended(Duration::from_millis(ms), replaces);
+    }
+
+    fn leave(&self) {
+        self.0.leave();
     }
 }

@@ -16,5 +16,6 @@ pub(crate) mod grant;
 pub(crate) mod handle;
 pub(crate) mod holding;
 mod observer;
+pub(crate) mod plain_blocks;
 mod registry;
 pub(crate) mod rollback;

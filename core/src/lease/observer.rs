@@ -20,11 +20,15 @@ impl ClientObserver {
 
 impl Observer for ClientObserver {
     fn server_changed(&self) {
-        self.client().inspect(|client| client.recheck.server_changed(client.clock.now()));
+        let Some(client) = self.client() else { return };
+        client.recheck.server_changed(client.clock.now());
+        if !client.plain_blocks.is_empty() {
+            client.process.spawn(async move { client.plain_blocks.restore(&client).await });
+        }
     }
 
     fn holds_leases(&self) -> bool {
-        self.client().is_some_and(|client| client.any_lease(HeldLock::held))
+        self.client().is_some_and(|client| client.any_lease(HeldLock::held) || !client.plain_blocks.is_empty())
     }
 
     fn lease_count(&self) -> u32 {

@@ -4,6 +4,7 @@ use super::acquiring::line::Lines;
 use super::acquiring::wakeups::Wakeups;
 use super::closing::left_locks::LeftLocks;
 use super::holding::recheck::RecheckSignal;
+use super::plain_blocks::PlainBlocks;
 use crate::options::HolderId;
 use crate::quorum::context::ClientContext;
 use crate::runtime::{ProcessLocal, sync::Locked, wait_group::WaitGroup};
@@ -27,6 +28,7 @@ pub(crate) struct Registry<L> {
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
     pub(super) work_ended: Notify,
     pub left_locks: Arc<LeftLocks>,
+    pub plain_blocks: PlainBlocks,
     /// The jobs that are storing their outcomes. A closed client stays connected for them.
     pub completions: WaitGroup,
     pub(super) running_acquires: AtomicUsize,
@@ -72,6 +74,7 @@ impl<L: Registered> Registry<L> {
             drain: Mutex::new(Drain { leases_by_holder: HashMap::new(), next_lease: 0, closers_leases: Vec::new() }),
             work_ended: Notify::new(),
             left_locks: Arc::new(left_locks),
+            plain_blocks: PlainBlocks::default(),
             completions: WaitGroup::default(),
             running_acquires: AtomicUsize::new(0),
             next_id: AtomicU64::new(0),

@@ -9,6 +9,7 @@ pub(crate) mod leader_watch;
 pub(crate) mod lock;
 mod lock_delay;
 mod multi_lock;
+pub(crate) mod plain_block;
 pub(crate) mod plain_lock;
 pub(crate) mod rate_limit;
 pub(crate) mod reentrant;

@@ -22,7 +22,7 @@ use crate::lease::holding::machine::{Event, LastRequest};
 use crate::lease::rollback::{TentativeToken, release_in_background};
 use crate::limits::MAX_NAMES;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, MAX_NAME_BYTES, Wait};
-use crate::primitives::lock::Lock;
+use crate::primitives::{lock::Lock, plain_block::PlainBlock};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::{INITIAL_BACKOFF, NO_WAIT, Retry};
 use crate::quorum::votes::{self, Verdict};
@@ -63,6 +63,7 @@ pub struct Grant {
     /// Whether the caller has chosen the token.
     is_chosen: bool,
     kept: AtomicBool,
+    ttl: Option<Duration>,
     deadline: Moment,
 }
 
@@ -172,7 +173,7 @@ impl PlainLock {
         let needs_no_rewrite = initial_ttl.is_some() && !is_chosen && lease.locks().count() == 1;
         let token = token.unwrap_or_else(|| lease.first_lock().token().into());
         let (fence, deadline) = (lease.fence(), lease.first_lock().validity().expiry);
-        let mut grant = Grant { token, fence, lease, is_chosen, kept: AtomicBool::new(false), deadline };
+        let mut grant = Grant { token, fence, lease, is_chosen, kept: AtomicBool::new(false), ttl, deadline };
         if needs_no_rewrite {
             return Ok(grant);
         }
@@ -339,6 +340,12 @@ impl Grant {
         self.lease.handle(Event::Export);
         self.lease.handle(Event::LeaveToExpire);
         self.deadline.since(self.lease.first_lock().client.clock.now())
+    }
+
+    /// Starts a block that works under the lock. Returns `None` for several names or a chosen token, with which no drop-in has a block.
+    pub fn enter_block(&self) -> Option<PlainBlock> {
+        (!self.is_chosen && self.lease.locks().count() == 1)
+            .then(|| PlainBlock::enter(self.lease.first_lock(), self.ttl))
     }
 }
 

@@ -282,3 +282,60 @@ fn the_release_of_a_chosen_token_is_retried_only_while_the_caller_waits() {
         takes(0..=10, until(|| !server(0).has("a"))).await;
     });
 }
+
+#[test]
+fn only_a_running_block_gets_its_lock_back_after_a_restart_for_the_rest_of_its_ttl() {
+    case(Single, async || {
+        let (client, _) = worker(NO_WAIT).await;
+        let acquire = async |name| {
+            let lock = PlainLock::new(&client, vec![name], Some(NO_WAIT), ms(100)).unwrap();
+            keep(lock.acquire(None, Some(secs(20))).await)
+        };
+        let (_bare, running) = (acquire("bare").await, acquire("running").await.enter_block());
+        let (left, short) =
+            (acquire("left").await.enter_block().unwrap(), acquire("short").await.enter_block().unwrap());
+        let longer = acquire("longer").await.enter_block().unwrap();
+        left.leave();
+        short.extended(secs(1), true);
+        longer.extended(secs(10), false);
+        advance(secs(5)).await;
+        server(0).restart_empty();
+        takes(0..=200, until(|| server(0).has("running") && server(0).has("longer"))).await;
+        assert_within(14_700..=15_000, server(0).ttl("running"));
+        assert_within(24_700..=25_000, server(0).ttl("longer"));
+        advance(secs(3)).await;
+        assert_eq!(["bare", "left", "short"].map(|key| server(0).has(key)), [false; 3]);
+        drop(running);
+    });
+}
+
+#[test]
+fn a_block_that_ends_during_its_restore_leaves_no_lock() {
+    for delay in 0..40 {
+        case(Single, async || {
+            let (_client, lock) = worker(NO_WAIT).await;
+            let grant = keep(lock.acquire(None, None).await);
+            let block = grant.enter_block().unwrap();
+            server(0).restart_empty();
+            advance(ms(delay)).await;
+            block.leave();
+            drop(lock.release(grant.token.clone()).await);
+            advance(secs(1)).await;
+            assert!(!server(0).has("a"), "the lock is left after {delay} ms");
+        });
+    }
+}
+
+#[test]
+fn a_block_does_not_get_back_a_lock_that_was_deleted_without_a_restart() {
+    case(Single, async || {
+        let (client, lock) = worker(NO_WAIT).await;
+        let _block = keep(lock.acquire(None, Some(secs(60))).await).enter_block();
+        server(0).restart_empty();
+        until(|| server(0).has("a")).await;
+        server(0).delete("a");
+        client.disconnect();
+        advance(secs(5)).await;
+        assert!(!server(0).has("a"));
+    });
+}

@@ -4,14 +4,15 @@
     with Lock(r, "orders:42", timeout=10) as lock:  # or r.lock("orders:42", timeout=10, lock_class=Lock)
         database.write(row, fence=lock.fence)
 
-They subclass the originals and use the same Redis key and token format. Only acquiring and releasing differ.
+They subclass the originals and use the same Redis key and token format. Only acquiring and releasing differ, and a
+lock is restored after a restart or a failover while its `with` block runs.
 """
 
 import contextlib
 import inspect
 import math
 from collections.abc import Iterator
-from typing import Any, Self, cast
+from typing import Any, Literal, Self, cast
 
 import redis.asyncio.lock
 import redis.lock
@@ -65,7 +66,19 @@ class _Ours:
         ttl_ms = math.floor(self.timeout * 1000) if self.timeout else None
         return self._plain(client, wait, sleep).acquire(None if token is None else self._bytes(token), ttl_ms)
 
+    def _enter_block(self) -> None:
+        """From now on until its release, the lock is restored after a restart or a failover."""
+        if (grant := getattr(self.local, "grant", None)) is not None:
+            self.local.grant, self.local.block = None, grant.enter_block()
+
+    def _extended(self, seconds: float, replaces: bool) -> None:
+        if (block := getattr(self.local, "block", None)) is not None:
+            block.extended(max(int(seconds * 1000), 0), bool(replaces))
+
     def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
+        if (block := getattr(self.local, "block", None)) is not None:
+            block.leave()
+        self.local.grant = self.local.block = None
         plain, token = self._plain(client, 1, 1), self._bytes(token)  # retries for at least 1 s
         acquired_with, is_chosen = getattr(self.local, "acquired_with", (None, True))
         if token != acquired_with:
@@ -94,7 +107,9 @@ class Lock(_Ours, redis.lock.Lock):
 
     def __enter__(self) -> Self:
         with for_both_libraries(self.redis):
-            return cast(Self, super().__enter__())
+            entered = super().__enter__()
+        self._enter_block()
+        return cast(Self, entered)
 
     def acquire(
         self, sleep: float | None = None, blocking: bool | None = None, blocking_timeout: float | None = None, token: str | bytes | None = None
@@ -106,8 +121,18 @@ class Lock(_Ours, redis.lock.Lock):
             except (LockBusyError, LockLostError):
                 return False
         self.local.token, self.local.fence = grant.kept
-        self.local.acquired_with = self.local.token, token is not None
+        self.local.acquired_with, self.local.grant = (self.local.token, token is not None), grant
         return True
+
+    def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
+        extended = super().do_extend(additional_time, replace_ttl)
+        self._extended(additional_time, replace_ttl)
+        return extended
+
+    def do_reacquire(self) -> Literal[True]:
+        extended = super().do_reacquire()
+        self._extended(self.timeout, True)
+        return extended
 
     def do_release(self, expected_token: str | bytes) -> None:
         with self._their_errors():
@@ -123,7 +148,9 @@ class AsyncLock(_Ours, redis.asyncio.lock.Lock):
 
     async def __aenter__(self) -> Self:
         with for_both_libraries(self.redis):
-            return cast(Self, await super().__aenter__())  # type: ignore[no-untyped-call]
+            entered = await super().__aenter__()  # type: ignore[no-untyped-call]
+        self._enter_block()
+        return cast(Self, entered)
 
     async def acquire(
         self, blocking: bool | None = None, blocking_timeout: float | None = None, token: str | bytes | None = None, *, sleep: float | None = None
@@ -135,8 +162,18 @@ class AsyncLock(_Ours, redis.asyncio.lock.Lock):
             except (LockBusyError, LockLostError):
                 return False
         self.local.token, self.local.fence = grant.kept
-        self.local.acquired_with = self.local.token, token is not None
+        self.local.acquired_with, self.local.grant = (self.local.token, token is not None), grant
         return True
+
+    async def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
+        extended = await super().do_extend(additional_time, replace_ttl)
+        self._extended(additional_time, replace_ttl)
+        return extended
+
+    async def do_reacquire(self) -> Literal[True]:
+        extended = await super().do_reacquire()
+        self._extended(self.timeout, True)
+        return extended
 
     async def do_release(self, expected_token: str | bytes) -> None:
         with self._their_errors():

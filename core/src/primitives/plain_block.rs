@@ -1,0 +1,52 @@
+//! The `with` block of a drop-in, whose lock is restored after a restart or a failover.
+
+use crate::lease::client_state::ClientState;
+use crate::lease::holding::HeldLock;
+use crate::lease::plain_blocks::Block;
+use crate::options::MAX_DURATION;
+use crate::runtime::{ProcessLocal, clock::Moment};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Keeps a drop-in's lock from being forgotten in a restart or a failover, until it is left or dropped. It never renews the lock.
+pub struct PlainBlock {
+    client: Arc<ClientState>,
+    token: String,
+}
+
+impl PlainBlock {
+    /// `lock` has just been acquired for `ttl`, or without expiry.
+    pub(super) fn enter(lock: &HeldLock, ttl: Option<Duration>) -> PlainBlock {
+        let (client, token) = (lock.client.clone(), lock.token().to_owned());
+        let expires = client.clock.now() + ttl.unwrap_or(MAX_DURATION).min(MAX_DURATION);
+        let block = Block { keys: lock.keys().clone(), fence: lock.fence(), confirmed_at: lock.acquired_at(), expires };
+        if client.is_current() {
+            client.plain_blocks.enter(&token, block);
+        }
+        PlainBlock { client, token }
+    }
+
+    /// Records that the program has added `time` to the lock's TTL, or with `replaces` has made it the TTL.
+    pub fn extended(&self, time: Duration, replaces: bool) {
+        if self.client.is_current() {
+            let now = self.client.clock.now();
+            let left = |expires: Moment| if replaces { Duration::ZERO } else { expires.since(now) };
+            self.client
+                .plain_blocks
+                .extend(&self.token, |expires| now + left(expires).saturating_add(time).min(MAX_DURATION));
+        }
+    }
+
+    /// Ends the block. Call this before the lock is released.
+    pub fn leave(&self) {
+        if self.client.is_current() {
+            self.client.plain_blocks.leave(&self.token);
+        }
+    }
+}
+
+impl Drop for PlainBlock {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
