@@ -2,10 +2,10 @@
 
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status};
-use crate::ffi::{User, c_string, required, text};
+use crate::ffi::{User, c_string, optional_text_up_to, required, text};
 use crate::inspect::{quorlock_lock_info, with_c_lock_info};
 use crate::job_record::epoch_ms;
-use core_::{Holder, Status};
+use core_::{Holder, MAX_NAME_BYTES, Status};
 use std::ffi::{CString, c_char, c_void};
 
 /// A holder or a waiter. Unknown details are NULL or 0.
@@ -127,7 +127,7 @@ pub unsafe extern "C" fn quorlock_client_names(
         let (each, user) = (required("each", each)?, User::new(user));
         let (client, request) = required("client", client)?.parts();
         // SAFETY: the caller passes a NUL-terminated string.
-        let prefix = unsafe { text("prefix", prefix) }?.to_owned();
+        let prefix = required("prefix", unsafe { optional_text_up_to("prefix", prefix, MAX_NAME_BYTES) }?)?;
         request.perform(async move { client.names(&prefix).await }, move |found| {
             // SAFETY: the caller guarantees the function's type; the string outlives the call.
             found.names.into_iter().map(c_string).for_each(|name| unsafe { each(user.pointer(), name.as_ptr()) });

@@ -148,7 +148,7 @@ class Client {
 
   async names(prefix = '') {
     prefix ??= ''
-    check('prefix', prefix, is.string)
+    check('prefix', prefix, is.keyPart)
     return await run(this, (number) => this.#native.names(number, prefix))
   }
 

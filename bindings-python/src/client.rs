@@ -182,7 +182,7 @@ impl Client {
     }
 
     fn names(&self, prefix: Bound<'_, PyAny>) -> PyResult<Call> {
-        let (client, prefix) = (self.0.clone(), convert::text("prefix", &prefix)?);
+        let (client, prefix) = (self.0.clone(), convert::text_up_to("prefix", &prefix, quorlock::MAX_NAME_BYTES)?);
         Ok(Call::new(async move { client.names(&prefix).await }, |py, found| found.names.into_py_any(py)))
     }
 

@@ -112,7 +112,7 @@ pub fn text(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<String> {
 }
 
 /// A str that is copied only if it has at most `max_bytes`.
-fn text_up_to(parameter: &str, value: &Bound<'_, PyAny>, max_bytes: usize) -> PyResult<String> {
+pub fn text_up_to(parameter: &str, value: &Bound<'_, PyAny>, max_bytes: usize) -> PyResult<String> {
     let text = value.cast::<PyString>().map_err(|_| invalid_value(parameter, value, "a str"))?;
     // A lone surrogate has no UTF-8 form.
     let text = text.to_str().map_err(|_| invalid_value(parameter, value, "a str without lone surrogates"))?;

@@ -47,6 +47,7 @@ def test_oversized_text_is_refused_by_its_length(client: Client) -> None:
         ("label = .*: must be at most 256 bytes", lambda: client.lock("a", label=huge)),
         ("label = .*: must be at most 256 bytes", lambda: Client("memory://", label=huge)),
         ("prefix = .*: must be at most 1024 bytes", lambda: Client("memory://", prefix=huge)),
+        ("prefix = .*: must be at most 1024 bytes", lambda: client.names(huge)),
         # Copies of these lists would not fit in memory.
         ("names = .*: must be at most 1024 bytes", lambda: client.lock_all([huge] * 1000)),
         ("keys = .*: must be at most 64 KiB", lambda: client.atomic().eval([huge] * 100_000, "return 1")),

@@ -57,6 +57,7 @@ fn a_list_is_read_only_up_to_its_first_oversized_item() {
     let client = Client::new("memory://input-limits").unwrap();
     let items = || ["k".repeat(MAX_KEY_BYTES + 1)].into_iter().chain(std::iter::repeat_with(|| unreachable!()));
     assert_refused(client.lock_all(items(), LockOptions::default()).unwrap_err(), "names = \"kkk");
+    assert_refused(run(client.names(&"k".repeat(1025))).unwrap_err(), "prefix = \"kkk");
     assert_refused(client.atomic().begin(items(), TransactionOptions::default()).unwrap_err(), "keys = \"kkk");
 }
 

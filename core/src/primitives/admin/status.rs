@@ -6,6 +6,8 @@ use crate::backend::registration::Holder;
 use crate::backend::reply::{LockState, Response, Scanned, Waiters};
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::lease::client_state::ClientState;
+use crate::limits::check_length;
+use crate::options::MAX_NAME_BYTES;
 use crate::primitives::admin::inspect::{LockInfo, Registrations, read_replies};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
@@ -112,6 +114,7 @@ pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
 
 /// Like [`names`], but also returns the keys that it has found.
 pub(super) async fn scan(client: &ClientState, prefix: &str) -> Result<(Names, BTreeSet<String>)> {
+    check_length("prefix", prefix, MAX_NAME_BYTES)?;
     let settings = &client.settings;
     let scans = scan_servers(client, "locks", |backend| backend.scan(settings.prefix.clone())).await?;
     let found = scans.iter().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_from_key(key, settings));

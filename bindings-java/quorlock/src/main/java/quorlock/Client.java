@@ -142,12 +142,12 @@ public final class Client implements AutoCloseable {
 
     /** Lists the names that start with {@code prefix} and are held or waited for. On Redis this scans all keys. */
     public List<String> names(String prefix) {
-        return call("client.names", fields -> fields.list(Fields::string), prefix).await();
+        return call("client.names", fields -> fields.list(Fields::string), Limits.cut(prefix)).await();
     }
 
     /** The asynchronous form of {@link #names}. */
     public CompletableFuture<List<String>> namesAsync(String prefix) {
-        return call("client.names", fields -> fields.list(Fields::string), prefix).start();
+        return call("client.names", fields -> fields.list(Fields::string), Limits.cut(prefix)).start();
     }
 
     /**
