@@ -69,7 +69,7 @@ def assert_grants(url: str, restart_guard: bool | None = None) -> None:
 def assert_refuses(start: Start, url: str, cause: str) -> None:
     with quorlock.Client(url, server_timeout=3, wait=40) as client, pytest.raises(quorlock.ServerRefusedError, match=f"{cause}.*restart_guard"):
         client.acquire("job")
-    assert cause in Report(start, "--url", url).risk("test-lock")
+    assert cause in Report(start, "--url", url, can_grant=False).risk("test-lock")
 
 
 def redis_server(url: str) -> SimpleNamespace:
@@ -92,7 +92,7 @@ def test_garnet_is_refused_and_unknown_without_the_restart_guard(start: Start, u
 
 def test_an_active_replica_is_a_risk_that_fencing_does_not_cover(start: Start, url: str) -> None:
     with contextlib.closing(Rewrites(redis_server(url), rb"role:master\r\nconnected_slaves:0", b"role:active-replica")) as proxy:
-        report = Report(start, "--url", proxy.url)
+        report = Report(start, "--url", proxy.url, "--restart-guard=false")
         assert "active replica" in report.risk("version")
         assert [it["fenced"] for it in report.findings if it["check"] == "version"] == [False]
         assert_refuses(start, proxy.url, "is an active replica")

@@ -1,6 +1,5 @@
 //! Judges the settings of one Redis server, from its replies to INFO and CONFIG GET. It uses no I/O.
 
-use super::info::Imitation;
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{COST_OF_MOVING, Check, NO_COST, Remedy, Risk};
 use std::time::Duration;
@@ -86,6 +85,22 @@ pub(super) struct Protection {
     /// Whether the restart guard is on, and can identify the server.
     pub is_guarded: bool,
     pub confirm_replicas: u32,
+}
+
+/// A server that speaks the protocol of Redis, but whose locks are not exclusive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Imitation {
+    ActiveReplica,
+    Garnet,
+}
+
+impl Imitation {
+    pub(super) fn of(info: &Facts) -> Option<Imitation> {
+        if info.text("role").is_ok_and(|role| role == "active-replica") {
+            return Some(Imitation::ActiveReplica);
+        }
+        info.text("garnet_version").is_ok().then_some(Imitation::Garnet)
+    }
 }
 
 /// Judges a server that is not Redis and is known to be unsafe. Returns `None` for any other.

@@ -1,7 +1,7 @@
 //! Reads INFO on a new connection: whether the server is the same as before, how long it has had all its data, and whether it may
 //! evict locks. A client that may not run INFO, or gets no useful reply, continues without this.
 
-use super::checks;
+use super::checks::{self, Imitation};
 use super::connection::proxy;
 use super::errors::send_command;
 use crate::backend::checks::Facts;
@@ -32,22 +32,6 @@ pub(crate) struct Info {
     /// `maxmemory-policy`, if the server evicts keys when it is full.
     pub eviction_policy: Option<String>,
     pub imitation: Option<Imitation>,
-}
-
-/// A server that speaks the protocol of Redis, but whose locks are not exclusive.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Imitation {
-    ActiveReplica,
-    Garnet,
-}
-
-impl Imitation {
-    pub(super) fn of(info: &Facts) -> Option<Imitation> {
-        if info.text("role").is_ok_and(|role| role == "active-replica") {
-            return Some(Imitation::ActiveReplica);
-        }
-        info.text("garnet_version").is_ok().then_some(Imitation::Garnet)
-    }
 }
 
 /// A hash of `run_id`, which identifies one start of one server.

@@ -1,7 +1,7 @@
 //! Whether a server is suitable for locks. One that evicts keys in use, or whose scripts do not exclude each other, admits a second holder
 //! without any failure, and no client can prevent that. So its locks are refused from the first one, which shows the problem at deployment.
 
-use super::info::{Imitation, Info};
+use super::{checks::Imitation, info::Info};
 use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
 use std::sync::atomic::{AtomicBool, Ordering};
