@@ -24,6 +24,9 @@ EXCUSED = {
     "redis_lock.Redis.lock": "It passes its arguments to redis-py. See tests/integrations.",
     "redis_lock.Lock.register_scripts": "Only redis-py calls it.",
     "redis_lock.Lock.do_release": "Only redis-py calls it, in `release`.",
+    "redis_lock.Lock.do_extend": "Only redis-py calls it, in `extend`, and redis-py does the waiting.",
+    "redis_lock.Lock.do_reacquire": "Only redis-py calls it, in `reacquire`, and redis-py does the waiting.",
+    "redis_lock.Lock.owned": "redis-py does the waiting. See tests/integrations.",
 }
 
 

@@ -45,6 +45,7 @@ __all__ = [
     "Lock",
     "Mailbox",
     "MemoryServer",
+    "PlainBlock",
     "PlainLock",
     "Queue",
     "RateLimit",

@@ -227,7 +227,7 @@ pub(crate) trait Observer: Send + Sync {
     /// A server has restarted, was replaced or has evicted keys, and may have lost locks.
     fn server_changed(&self);
     fn holds_leases(&self) -> bool;
-    /// Counts the leases, including those that are being released.
+    /// Counts the leases, including those that are being released, and the running blocks of drop-ins.
     fn lease_count(&self) -> u32;
     /// Whether a caller waits in a queue with this token. A waiter sends nothing while it sleeps.
     #[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), allow(dead_code))]

@@ -22,17 +22,18 @@ impl Observer for ClientObserver {
     fn server_changed(&self) {
         let Some(client) = self.client() else { return };
         client.recheck.server_changed(client.clock.now());
-        if !client.plain_blocks.is_empty() {
-            client.process.spawn(async move { client.plain_blocks.restore(&client).await });
+        if client.plain_blocks.count() > 0 {
+            client.process.spawn(async move { client.plain_blocks.check(&client).await });
         }
     }
 
     fn holds_leases(&self) -> bool {
-        self.client().is_some_and(|client| client.any_lease(HeldLock::held) || !client.plain_blocks.is_empty())
+        self.client().is_some_and(|client| client.any_lease(HeldLock::held) || client.plain_blocks.count() > 0)
     }
 
     fn lease_count(&self) -> u32 {
-        self.client().map_or(0, |client| client.lease_count().try_into().unwrap_or(u32::MAX))
+        self.client()
+            .map_or(0, |client| (client.lease_count() + client.plain_blocks.count()).try_into().unwrap_or(u32::MAX))
     }
 
     fn is_waiting(&self, token: &str) -> bool {

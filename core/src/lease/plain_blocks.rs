@@ -4,71 +4,96 @@
 
 use crate::backend::interface::using;
 use crate::backend::keys::Keys;
+use crate::backend::reply::Ownership;
 use crate::backend::request::{Grant, Release};
-use crate::options::MAX_DURATION;
 use crate::quorum::context::ClientContext;
 use crate::quorum::retry::MAX_BACKOFF;
 use crate::runtime::{clock::Moment, sync::Locked};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+
+/// How often the locks are checked, as a lease with the default TTL is. One that was deleted or expired must not be restored later.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The running blocks of one client, by owner token.
 #[derive(Default)]
-pub(crate) struct PlainBlocks(Mutex<BTreeMap<String, Block>>);
+pub(crate) struct PlainBlocks {
+    blocks: Mutex<BTreeMap<String, Block>>,
+    /// Whether a task checks them. It changes only while `blocks` is locked.
+    is_watched: AtomicBool,
+}
 
 #[derive(Clone)]
 pub(crate) struct Block {
     pub keys: Keys,
     pub fence: u64,
-    /// When the server last had the lock.
+    /// When the lock was acquired, or last restored.
     pub confirmed_at: Moment,
     pub expires: Moment,
 }
 
 impl PlainBlocks {
-    pub(crate) fn enter(&self, token: &str, block: Block) {
-        self.0.locked().insert(token.to_owned(), block);
+    /// Returns whether the caller must start a task that calls [`PlainBlocks::check`] while [`PlainBlocks::keeps_watching`].
+    pub(crate) fn enter(&self, token: &str, block: Block) -> bool {
+        let mut blocks = self.blocks.locked();
+        blocks.insert(token.to_owned(), block);
+        !self.is_watched.swap(true, Ordering::Relaxed)
+    }
+
+    pub(crate) fn keeps_watching(&self) -> bool {
+        let blocks = self.blocks.locked();
+        self.is_watched.store(!blocks.is_empty(), Ordering::Relaxed);
+        !blocks.is_empty()
     }
 
     /// Records that the program has extended the lock. `expires` gets the previous expiry.
     pub(crate) fn extend(&self, token: &str, expires: impl FnOnce(Moment) -> Moment) {
-        if let Some(block) = self.0.locked().get_mut(token) {
+        if let Some(block) = self.blocks.locked().get_mut(token) {
             block.expires = expires(block.expires);
         }
     }
 
-    /// Call this before the lock is released.
+    /// Call this before the lock is released, or when it is known to be gone.
     pub(crate) fn leave(&self, token: &str) {
-        self.0.locked().remove(token);
+        self.blocks.locked().remove(token);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.locked().is_empty()
+    pub(super) fn count(&self) -> usize {
+        self.blocks.locked().len()
     }
 
-    /// Restores each lock that the client's only server may have lost in a restart or a failover.
-    pub(super) async fn restore(&self, client: &ClientContext) {
-        let tokens: Vec<_> = self.0.locked().keys().cloned().collect();
-        join_all(tokens.iter().map(|token| self.restore_one(client, token))).await;
+    /// Restores each lock that the client's only server may have lost in a restart or a failover. Forgets those that are gone otherwise.
+    pub(crate) async fn check(&self, client: &ClientContext) {
+        let tokens: Vec<_> = self.blocks.locked().keys().cloned().collect();
+        join_all(tokens.iter().map(|token| self.check_one(client, token))).await;
     }
 
-    async fn restore_one(&self, client: &ClientContext, token: &str) {
+    async fn check_one(&self, client: &ClientContext, token: &str) {
         let [backend] = &client.backends[..] else { return };
         while !client.is_closed() {
             let now = client.clock.now();
-            let block = self.0.locked().get(token).cloned();
+            let block = self.blocks.locked().get(token).cloned();
             let Some(Block { keys, fence, confirmed_at, expires }) = block else { return };
-            let ttl = expires.since(now).min(MAX_DURATION);
-            // Without a restart, a missing lock was taken away.
-            if ttl.as_millis() == 0 || backend.connection().restarted_at() <= confirmed_at {
+            let grant = Grant { keys: &keys, token, fence, label: "" };
+            let has_restarted = || backend.connection().restarted_at() > confirmed_at;
+            if !has_restarted() {
+                let ownership = backend.check(grant).await;
+                // The reply may come from a server that has restarted meanwhile, which starts another check.
+                if ownership == Ok(Ownership::NotHeld) && !has_restarted() {
+                    self.leave(token);
+                }
                 return;
             }
-            let grant = Grant { keys: &keys, token, fence, label: "" };
+            let ttl = expires.since(now);
+            if ttl.as_millis() == 0 {
+                return;
+            }
             let result = using(backend.reconciliation(), |it| it.restore(grant, ttl, true)).await;
             let is_final = result.as_ref().err().is_none_or(|error| error.permanent);
-            match self.0.locked().get_mut(token) {
+            match self.blocks.locked().get_mut(token) {
                 Some(block) if is_final => return block.confirmed_at = now,
                 Some(_) => {}
                 // The block's release may have overtaken this request.

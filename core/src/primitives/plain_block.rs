@@ -2,10 +2,10 @@
 
 use crate::lease::client_state::ClientState;
 use crate::lease::holding::HeldLock;
-use crate::lease::plain_blocks::Block;
+use crate::lease::plain_blocks::{Block, CHECK_INTERVAL};
 use crate::options::MAX_DURATION;
 use crate::runtime::{ProcessLocal, clock::Moment};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Keeps a drop-in's lock from being forgotten in a restart or a failover, until it is left or dropped. It never renews the lock.
@@ -20,8 +20,8 @@ impl PlainBlock {
         let (client, token) = (lock.client.clone(), lock.token().to_owned());
         let expires = client.clock.now() + ttl.unwrap_or(MAX_DURATION).min(MAX_DURATION);
         let block = Block { keys: lock.keys().clone(), fence: lock.fence(), confirmed_at: lock.acquired_at(), expires };
-        if client.is_current() {
-            client.plain_blocks.enter(&token, block);
+        if client.is_current() && client.plain_blocks.enter(&token, block) {
+            client.process.spawn(watch(Arc::downgrade(&client)));
         }
         PlainBlock { client, token }
     }
@@ -37,7 +37,7 @@ impl PlainBlock {
         }
     }
 
-    /// Ends the block. Call this before the lock is released.
+    /// Stops restoring the lock, because it is known to be gone. A release does that too.
     pub fn leave(&self) {
         if self.client.is_current() {
             self.client.plain_blocks.leave(&self.token);
@@ -48,5 +48,13 @@ impl PlainBlock {
 impl Drop for PlainBlock {
     fn drop(&mut self) {
         self.leave();
+    }
+}
+
+async fn watch(client: Weak<ClientState>) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(client) = client.upgrade().filter(|client| client.plain_blocks.keeps_watching()) else { return };
+        client.plain_blocks.check(&client).await;
     }
 }

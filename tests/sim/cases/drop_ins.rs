@@ -315,10 +315,9 @@ fn a_block_that_ends_during_its_restore_leaves_no_lock() {
         case(Single, async || {
             let (_client, lock) = worker(NO_WAIT).await;
             let grant = keep(lock.acquire(None, None).await);
-            let block = grant.enter_block().unwrap();
+            let _block = grant.enter_block().unwrap();
             server(0).restart_empty();
             advance(ms(delay)).await;
-            block.leave();
             drop(lock.release(grant.token.clone()).await);
             advance(secs(1)).await;
             assert!(!server(0).has("a"), "the lock is left after {delay} ms");
@@ -337,5 +336,24 @@ fn a_block_does_not_get_back_a_lock_that_was_deleted_without_a_restart() {
         client.disconnect();
         advance(secs(5)).await;
         assert!(!server(0).has("a"));
+    });
+}
+
+#[test]
+fn a_restart_does_not_bring_back_a_lock_that_was_gone_10_s_earlier() {
+    case(Single, async || {
+        let (_client, lock) = worker(NO_WAIT).await;
+        // The checks start again after a time without blocks.
+        for _ in 0..2 {
+            let block = keep(lock.acquire(None, Some(secs(600))).await).enter_block();
+            advance(secs(25)).await;
+            server(0).delete("a");
+            advance(secs(10)).await;
+            server(0).restart_empty();
+            advance(secs(5)).await;
+            assert!(!server(0).has("a"));
+            drop(block);
+            assert_no_more_requests().await;
+        }
     });
 }

@@ -75,9 +75,13 @@ class _Ours:
         if (block := getattr(self.local, "block", None)) is not None:
             block.extended(max(int(seconds * 1000), 0), bool(replaces))
 
-    def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
-        if (block := getattr(self.local, "block", None)) is not None:
+    def _checked(self, is_owned: bool) -> bool:
+        """A lock that the program has seen as lost must not return."""
+        if not is_owned and (block := getattr(self.local, "block", None)) is not None:
             block.leave()
+        return is_owned
+
+    def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
         self.local.grant = self.local.block = None
         plain, token = self._plain(client, 1, 1), self._bytes(token)  # retries for at least 1 s
         acquired_with, is_chosen = getattr(self.local, "acquired_with", (None, True))
@@ -124,6 +128,9 @@ class Lock(_Ours, redis.lock.Lock):
         self.local.acquired_with, self.local.grant = (self.local.token, token is not None), grant
         return True
 
+    def owned(self) -> bool:
+        return self._checked(super().owned())
+
     def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
         extended = super().do_extend(additional_time, replace_ttl)
         self._extended(additional_time, replace_ttl)
@@ -164,6 +171,9 @@ class AsyncLock(_Ours, redis.asyncio.lock.Lock):
         self.local.token, self.local.fence = grant.kept
         self.local.acquired_with, self.local.grant = (self.local.token, token is not None), grant
         return True
+
+    async def owned(self) -> bool:
+        return self._checked(await super().owned())
 
     async def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
         extended = await super().do_extend(additional_time, replace_ttl)
