@@ -61,7 +61,7 @@ impl PlainBlock {
         self.0.extended(Duration::from_millis(ms), replaces);
     }
 
-    fn leave(&self) {
-        self.0.leave();
+    fn check(&self) {
+        self.0.check();
     }
 }

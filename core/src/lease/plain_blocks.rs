@@ -56,9 +56,12 @@ impl PlainBlocks {
         }
     }
 
-    /// Call this before the lock is released, or when it is known to be gone.
-    pub(crate) fn leave(&self, token: &str) {
-        self.blocks.locked().remove(token);
+    /// Call this before `token` releases the lock at `keys`.
+    pub(crate) fn leave(&self, token: &str, keys: &Keys) {
+        let mut blocks = self.blocks.locked();
+        if blocks.get(token).is_some_and(|block| block.keys.lock == keys.lock) {
+            blocks.remove(token);
+        }
     }
 
     pub(super) fn count(&self) -> usize {
@@ -71,7 +74,8 @@ impl PlainBlocks {
         join_all(tokens.iter().map(|token| self.check_one(client, token))).await;
     }
 
-    async fn check_one(&self, client: &ClientContext, token: &str) {
+    /// Like [`PlainBlocks::check`], for one block.
+    pub(crate) async fn check_one(&self, client: &ClientContext, token: &str) {
         let [backend] = &client.backends[..] else { return };
         while !client.is_closed() {
             let now = client.clock.now();
@@ -83,7 +87,7 @@ impl PlainBlocks {
                 let ownership = backend.check(grant).await;
                 // The reply may come from a server that has restarted meanwhile, which starts another check.
                 if ownership == Ok(Ownership::NotHeld) && !has_restarted() {
-                    self.leave(token);
+                    self.leave(token, &keys);
                 }
                 return;
             }

@@ -1,5 +1,6 @@
 //! The `with` block of a drop-in, whose lock is restored after a restart or a failover.
 
+use crate::backend::keys::Keys;
 use crate::lease::client_state::ClientState;
 use crate::lease::holding::HeldLock;
 use crate::lease::plain_blocks::{Block, CHECK_INTERVAL};
@@ -8,10 +9,11 @@ use crate::runtime::{ProcessLocal, clock::Moment};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// Keeps a drop-in's lock from being forgotten in a restart or a failover, until it is left or dropped. It never renews the lock.
+/// Keeps a drop-in's lock from being forgotten in a restart or a failover, until it is released or this is dropped. It never renews the lock.
 pub struct PlainBlock {
     client: Arc<ClientState>,
     token: String,
+    keys: Keys,
 }
 
 impl PlainBlock {
@@ -23,7 +25,7 @@ impl PlainBlock {
         if client.is_current() && client.plain_blocks.enter(&token, block) {
             client.process.spawn(watch(Arc::downgrade(&client)));
         }
-        PlainBlock { client, token }
+        PlainBlock { client, token, keys: lock.keys().clone() }
     }
 
     /// Records that the program has added `time` to the lock's TTL, or with `replaces` has made it the TTL.
@@ -37,17 +39,20 @@ impl PlainBlock {
         }
     }
 
-    /// Stops restoring the lock, because it is known to be gone. A release does that too.
-    pub fn leave(&self) {
+    /// Checks the lock in the background, because the program has found it missing. Unless a restart explains that, it never returns.
+    pub fn check(&self) {
         if self.client.is_current() {
-            self.client.plain_blocks.leave(&self.token);
+            let (client, token) = (self.client.clone(), self.token.clone());
+            self.client.process.spawn(async move { client.plain_blocks.check_one(&client, &token).await });
         }
     }
 }
 
 impl Drop for PlainBlock {
     fn drop(&mut self) {
-        self.leave();
+        if self.client.is_current() {
+            self.client.plain_blocks.leave(&self.token, &self.keys);
+        }
     }
 }
 

@@ -256,9 +256,8 @@ impl PlainLock {
     pub async fn release(&self, token: Vec<u8>) -> Result<()> {
         let (this, client) = (self.clone(), self.lock.handle.state()?.clone());
         let all = async move {
-            let text = str::from_utf8(&token).unwrap_or_default();
-            client.left_locks.remove(text);
-            client.plain_blocks.leave(text);
+            client.left_locks.remove(str::from_utf8(&token).unwrap_or_default());
+            this.leave_block(&client, &token);
             let (retry, ttl) = (this.retry(&client, Duration::ZERO, MAX_DURATION), this.settings.ttl);
             let requests: Vec<_> =
                 this.locks.iter().map(|(_, keys)| release(&client, keys, &token, ttl, &retry)).collect();
@@ -278,7 +277,7 @@ impl PlainLock {
     ) -> impl Future<Output = Result<()>> + Send + use<> {
         let ((caller, is_waiting), this, lock) = (watch::channel(()), self.clone(), self.lock.clone());
         let released = self.lock.handle.state().map(|client| {
-            client.plain_blocks.leave(str::from_utf8(&token).unwrap_or_default());
+            this.leave_block(client, &token);
             // The guard keeps an exit from disconnecting between the two steps.
             let (process, client, guard) = (client.process, client.clone(), AcquireGuard::new(client.clone()));
             process.run_to_completion(Box::pin(async move {
@@ -295,6 +294,10 @@ impl PlainLock {
             let _is_waiting = is_waiting;
             released?.await.map_err(|error| error.with_name(lock.name()))
         }
+    }
+
+    fn leave_block(&self, client: &ClientState, token: &[u8]) {
+        client.plain_blocks.leave(str::from_utf8(token).unwrap_or_default(), &self.locks[0].1);
     }
 
     /// Replaces the token with a generated one, and releases that. The lock stays taken until the first step is confirmed, so the retry

@@ -295,7 +295,7 @@ fn only_a_running_block_gets_its_lock_back_after_a_restart_for_the_rest_of_its_t
         let (left, short) =
             (acquire("left").await.enter_block().unwrap(), acquire("short").await.enter_block().unwrap());
         let longer = acquire("longer").await.enter_block().unwrap();
-        left.leave();
+        drop(left);
         short.extended(secs(1), true);
         longer.extended(secs(10), false);
         advance(secs(5)).await;
@@ -355,5 +355,28 @@ fn a_restart_does_not_bring_back_a_lock_that_was_gone_10_s_earlier() {
             drop(block);
             assert_no_more_requests().await;
         }
+    });
+}
+
+#[test]
+fn a_check_forgets_a_deleted_lock_but_not_one_that_a_restart_has_lost() {
+    case(Single, async || {
+        let (client, lock) = worker(NO_WAIT).await;
+        let grant = keep(lock.acquire(None, Some(secs(600))).await);
+        let (block, other) = (grant.enter_block().unwrap(), PlainLock::new(&client, vec!["b"], None, ms(100)).unwrap());
+        assert_fails(Lost, other.release(grant.token.clone()).await);
+        for delay in 0..20 {
+            server(0).restart_empty();
+            advance(ms(delay)).await;
+            block.check();
+            takes(0..=200, until(|| server(0).has("a"))).await;
+            advance(secs(3)).await;
+        }
+        server(0).delete("a");
+        block.check();
+        advance(ms(10)).await;
+        server(0).restart_empty();
+        advance(secs(5)).await;
+        assert!(!server(0).has("a"));
     });
 }

@@ -76,9 +76,9 @@ class _Ours:
             block.extended(max(int(seconds * 1000), 0), bool(replaces))
 
     def _checked(self, is_owned: bool) -> bool:
-        """A lock that the program has seen as lost must not return."""
+        """A lock that the program has seen as deleted must not return at a later restart."""
         if not is_owned and (block := getattr(self.local, "block", None)) is not None:
-            block.leave()
+            block.check()
         return is_owned
 
     def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
