@@ -62,7 +62,7 @@ else
 endif
 
 .PHONY: ci ci-checks
-ci: ## run what every change must pass: `make test`, lint, Java's quick tests and the comparisons with released commits
+ci: ## run what every change must pass: `make test`, lint, Java's quick tests and the comparison with the last release
 	$(REQUIRE_GIT)
 	@failed=0; $(MAKE) test || failed=1; $(MAKE) ci-checks || failed=1; exit $$failed
 

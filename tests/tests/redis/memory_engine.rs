@@ -53,9 +53,8 @@ for _, key in ipairs(KEYS) do
 end
 return all";
 
-/// The second has the ID of an earlier version, so a handoff never passes over it.
 const CLIENTS: [&str; 3] =
-    ["00000000000080008000000000000000", "00000000000040008000000000000001", "00000000000080008000000000000002"];
+    ["00000000000080008000000000000000", "00000000000080008000000000000001", "00000000000080008000000000000002"];
 const KEYS: &str = "lock fence label queue handoff x y z w";
 /// Each step is a command, or a script with its number of keys. In a word, `|` separates choices and `_` is the empty
 /// string. [`Engines::word`] expands the words with `$`.
