@@ -26,7 +26,8 @@ def switch(plugin, nonce=NONCE + b"\0"):
 
 
 def der(tag, content):
-    return bytes([tag]) + (bytes([len(content)]) if len(content) < 128 else b"\x82" + len(content).to_bytes(2)) + content
+    length = len(content).to_bytes(1 if len(content) < 256 else 2)
+    return bytes([tag]) + (length if len(content) < 128 else bytes([0x80 + len(length)]) + length) + content
 
 
 def key_der(modulus=2**1024 - 105, exponent=65537):
