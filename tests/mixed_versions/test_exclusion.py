@@ -133,6 +133,8 @@ def test_contending_clients_never_overlap_on_a_name_with_and_without_exact_keys(
 @cases()
 def test_a_lock_of_the_other_version_is_inspected_and_broken(first, second):
     fence = first("(lease := client.acquire(name, label='report')).fence")
+    # On a cluster, the holder's registration goes to another node, and may arrive after its grant.
+    eventually(lambda: second("client.inspect(name).holder.version"))
     seen = second("[(info := client.inspect(name)).fence, info.holder.label, info.holder.version]")
     assert seen == [fence, "report", first("quorlock.__version__")]
     broken = second("client.break_lock(name)")
