@@ -35,6 +35,19 @@ fn a_policy_that_evicts_keys_in_use_is_refused_until_it_is_corrected() {
 }
 
 #[test]
+fn a_first_acquire_that_is_sent_beside_info_is_refused_and_undone() {
+    cases(TOPOLOGIES, async || {
+        // A server that lacks the script answers NOSCRIPT, and INFO has been read before the second try.
+        release(&client().await.lock("a").acquire().await.unwrap()).await;
+        set_policy("allkeys-lfu", 0);
+        let client = unconnected_client(|it| it);
+        assert_fails(Refused, client.spawn(client.lock("a").acquire()).await);
+        advance(ms(20)).await;
+        assert_eq!(lock_keys(), [""; 0]);
+    });
+}
+
+#[test]
 fn a_quorum_does_without_one_refused_server() {
     case(Quorum(3), async || {
         server(0).report_eviction("volatile-ttl", 0);
