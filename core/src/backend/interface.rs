@@ -10,7 +10,7 @@ use crate::backend::reply::{
 };
 use crate::backend::request::{
     Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, Repair, Rewrite,
-    StoreRecord, StoreResult,
+    StoreRecord, StoreResult, Urgency,
 };
 use crate::backend::subscriptions::Subscription;
 use crate::backend::traffic::Traffic;
@@ -58,13 +58,19 @@ pub(crate) trait Locks {
     /// Whether a request is one message on one connection, so that it need not wait for the reply to an earlier one to run after it.
     fn is_pipelined(&self) -> bool;
     /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
-    fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership>;
+    fn claim(
+        &self,
+        grant: Grant<'_>,
+        ttl: Duration,
+        as_acquire: Option<Duration>,
+        urgency: Urgency,
+    ) -> Response<Ownership>;
     /// Keeps the lock for at least `ttl`. A `background` request tolerates a late reply.
-    fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership>;
+    fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool, urgency: Urgency) -> Response<Ownership>;
     /// Checks that the lock is still held with this token and fence.
     fn check(&self, grant: Grant<'_>) -> Response<Ownership>;
     /// Raises the lock's fence to that of `grant`. If a majority has `confirmed` it, it is never refused as too high.
-    fn raise_fence(&self, grant: Grant<'_>, confirmed: bool) -> Response<Ownership>;
+    fn raise_fence(&self, grant: Grant<'_>, confirmed: bool, urgency: Urgency) -> Response<Ownership>;
     /// Releases the lock and hands it off, or leaves its queue. Replies false if the token is known not to have held it. After a failure,
     /// the request is retried in the background for about `retry_for`.
     fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool>;

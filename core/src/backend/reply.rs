@@ -13,8 +13,19 @@ pub(crate) const FENCE_TOLERANCE_US: u64 = 500_000;
 pub(crate) type Response<T> = BoxFuture<'static, Result<T, BackendError>>;
 
 pub(crate) enum AcquireReply {
-    Granted { fence: u64 },
+    /// The request was `held_back` for this long before it was sent, so the lease starts that much later.
+    Granted {
+        fence: u64,
+        held_back: Duration,
+    },
     Busy(Busy),
+}
+
+impl AcquireReply {
+    #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
+    pub(crate) fn granted(fence: u64) -> AcquireReply {
+        AcquireReply::Granted { fence, held_back: Duration::ZERO }
+    }
 }
 
 /// Others hold the lock, or are ahead in its queue.
@@ -93,15 +104,10 @@ impl Ownership {
 }
 
 pub(crate) enum AcquireAllReply {
-    Granted {
-        fence: u64,
-    },
+    /// See [`AcquireReply::Granted`].
+    Granted { fence: u64, held_back: Duration },
     /// The lock at `index` is held or has waiters. If the request was `resent`, its first copy may yet acquire all.
-    Busy {
-        index: usize,
-        is_held: bool,
-        resent: bool,
-    },
+    Busy { index: usize, is_held: bool, resent: bool },
 }
 
 #[derive(Clone, Copy)]

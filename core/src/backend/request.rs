@@ -17,12 +17,35 @@ pub(crate) struct Acquire<'a> {
     /// A server that is known to admit second holders refuses it. A drop-in must work wherever the library that it replaces does.
     pub needs_safe_server: bool,
     /// When the caller gives up, if it does so during a request.
-    #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
     pub wait_deadline: Option<Instant>,
     /// The caller waits anyway, so a late reply is better than a retry.
     pub background: bool,
     /// The backend has signalled the waiter's turn, so this request is as urgent as a claim.
     pub is_claim: bool,
+}
+
+/// Limits how long a backend may hold a request back, as for a grace period or a missing replica. The default sets no limit.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Urgency {
+    /// The TTL of the lease that the request starts or keeps.
+    pub lease_ttl: Option<Duration>,
+    /// When the caller gives up, or its lease ends.
+    pub deadline: Option<Instant>,
+    pub is_renewal: bool,
+}
+
+impl Urgency {
+    /// The urgency of a request that starts a lease.
+    pub(crate) fn of_grant(lease_ttl: Duration, deadline: Option<Instant>) -> Urgency {
+        Urgency { lease_ttl: Some(lease_ttl), deadline, is_renewal: false }
+    }
+
+    /// Shortens `delay` to a quarter of the TTL, and to half of the time that is left.
+    pub(crate) fn max_delay(self, delay: Duration, now: Instant) -> Duration {
+        let limits =
+            [self.lease_ttl.map(|ttl| ttl / 4), self.deadline.map(|end| end.saturating_duration_since(now) / 2)];
+        limits.into_iter().flatten().fold(delay, Duration::min)
+    }
 }
 
 /// What an acquire does if others hold the lock or wait for it.
@@ -82,6 +105,7 @@ pub(crate) struct AcquireAll<'a> {
     pub ttl: Duration,
     pub label: &'a str,
     pub new_lease_ttl: Duration,
+    pub wait_deadline: Option<Instant>,
 }
 
 pub(crate) struct ForceRelease<'a> {

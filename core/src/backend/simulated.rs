@@ -145,7 +145,7 @@ impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
                 let busy = busy(ticket.and(Some(ahead)), assigned, Duration::from_micros(retry_in));
                 AcquireReply::Busy(Busy { was_queued: was_queued == 1, ..busy })
             }
-            ref granted => AcquireReply::Granted { fence: granted[0] },
+            ref granted => AcquireReply::granted(granted[0]),
         })
     }
 

@@ -53,9 +53,9 @@ impl ClientConfig {
             }
             seen.extend(servers);
         }
-        if addresses.len() > 1 && settings.confirm_replicas > 0 {
+        if let Some(count @ 1..) = settings.confirm_replicas.filter(|_| addresses.len() > 1) {
             let reason = "cannot be used with a quorum, whose servers have no replicas";
-            return Err(Error::invalid("confirm_replicas", settings.confirm_replicas, reason));
+            return Err(Error::invalid("confirm_replicas", count, reason));
         }
         Ok(ClientConfig {
             #[cfg(feature = "_tls")]
@@ -183,7 +183,7 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
     }
     let options = [
         ("exact_keys", settings.exact_keys, Capability::ExactKeys),
-        ("confirm_replicas", settings.confirm_replicas > 0, Capability::ConfirmReplicas),
+        ("confirm_replicas", settings.confirm_replicas > Some(0), Capability::ConfirmReplicas),
         ("restart_guard", settings.restart_guard == Some(true), Capability::RestartGuard),
     ];
     let mut in_use = options.into_iter().filter(|(_, is_set, _)| *is_set);

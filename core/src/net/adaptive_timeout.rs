@@ -97,6 +97,11 @@ impl AdaptiveTimeout {
         }
     }
 
+    /// How long opening a further connection may take.
+    pub(crate) fn for_dedicated_connection(&self) -> Duration {
+        self.connect().max(FIRST_CONNECT_TIMEOUT)
+    }
+
     /// How long connecting may take before requests stop waiting for it.
     pub(crate) fn until_down(&self) -> Duration {
         if self.fixed { self.configured.max(FIRST_CONNECT_TIMEOUT) } else { FIRST_CONNECT_TIMEOUT }

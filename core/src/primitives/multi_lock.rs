@@ -43,9 +43,10 @@ pub(super) async fn acquire(
     let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
     if let [backend] = &client.backends[..]
         && backend.multi_lock(&keys).is_some()
-        && let Some(lease) = within_wait(client, settings, try_acquire_atomically(client, &locks, &keys, settings))
-            .await
-            .map_err(|error| error.with_name(&locks[0].0))??
+        && let Some(lease) =
+            within_wait(client, settings, try_acquire_atomically(client, &locks, &keys, settings, wait_deadline))
+                .await
+                .map_err(|error| error.with_name(&locks[0].0))??
     {
         return Ok(lease);
     }
@@ -123,6 +124,7 @@ async fn try_acquire_atomically(
     locks: &[(String, Keys)],
     keys: &[&str],
     settings: &LockSettings,
+    wait_deadline: Option<Instant>,
 ) -> Result<Option<Lease>> {
     let server_ttl = settings.server_ttl(client.settings.drift);
     let mut attempts: Vec<_> = locks.iter().map(|(_, keys)| TentativeToken::new(client, keys, server_ttl)).collect();
@@ -130,10 +132,11 @@ async fn try_acquire_atomically(
     let started = client.clock.now();
     let tokens: Vec<_> = locks.iter().zip(&attempts).map(|((_, keys), attempt)| (keys, &*attempt.token)).collect();
     let label = settings.label.as_deref().unwrap_or_default();
-    let request = AcquireAll { locks: &tokens, ttl: server_ttl, label, new_lease_ttl: settings.ttl };
+    let wait_deadline = wait_deadline.filter(|_| settings.wait != Wait::For(Duration::ZERO));
+    let request = AcquireAll { locks: &tokens, ttl: server_ttl, label, new_lease_ttl: settings.ttl, wait_deadline };
     client.counters.attempts.add(1);
-    let fence = match using(client.backends[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
-        Ok(AcquireAllReply::Granted { fence }) => fence,
+    let (fence, started) = match using(client.backends[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
+        Ok(AcquireAllReply::Granted { fence, held_back }) => (fence, started + held_back),
         Ok(AcquireAllReply::Busy { index, is_held, resent }) => {
             if !resent {
                 attempts.drain(..).for_each(|attempt| drop(attempt.into_token()));

@@ -1,6 +1,6 @@
 //! A model of Redis Cluster on four servers: slots, their migration between two primaries, and redirects.
 
-use crate::clock::Us;
+use crate::clock::{MS, SECOND, Us, now};
 use crate::plan::Servers;
 use crate::servers::script_arguments;
 use crate::world::{World, after, with};
@@ -57,6 +57,7 @@ impl World {
             b"CLUSTER" if command[1] == b"SLOTS" => {
                 return Some(cut_off.map_or_else(|| self.slot_table(), |(_, table, _)| table.clone()));
             }
+            b"CLUSTER" if command[1] == b"NODES" => return Some(self.node_list(self.connections[id].node)),
             b"CLUSTER" => {
                 return Some(Reply::text(match cut_off {
                     Some((.., epoch)) => format!(
@@ -86,6 +87,19 @@ impl World {
         } else {
             "TRYAGAIN Multiple keys request during rehashing of slot".to_owned()
         }))
+    }
+
+    /// Lists the primaries as `node` sees them. Nodes hear from each other once a second.
+    fn node_list(&self, node: usize) -> Reply {
+        let server = &self.nodes[node];
+        let silence =
+            server.cut_off_since.filter(|_| !server.has_frozen_replica).map_or(now() % SECOND, |at| now() - at);
+        let heard_ms = (server.clock.read() - silence) / MS;
+        let line = |(half, primary): (usize, &usize)| {
+            let flags = if *primary == node { "myself,master" } else { "master" };
+            format!("id n{primary} {flags} - 0 {heard_ms} 0 connected {}-{}\n", half * 8192, half * 8192 + 8191)
+        };
+        Reply::text(self.primaries.iter().enumerate().map(line).collect::<String>())
     }
 
     fn slot_table(&self) -> Reply {

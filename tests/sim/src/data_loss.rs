@@ -6,7 +6,7 @@
 use crate::clock::{MS, SECOND, Us, now};
 use crate::faults::Kind;
 use crate::history::{Event, Guarantee, Token};
-use crate::plan::Servers;
+use crate::plan::{Servers, Workload};
 use crate::servers::{Keys, LONG_UPTIME};
 use crate::world::{World, after};
 use quorlock::memory_parts::{Content, Engine};
@@ -18,6 +18,9 @@ pub const ROLLING_PAUSE: Us = 3 * SECOND;
 /// The same in a password change. Uptime is in whole seconds, so after shorter pauses the servers may seem to have started together.
 pub const PASSWORD_PAUSE: Us = 5 * SECOND;
 
+/// How long a client needs to wait for a replica again after that has caught up, and to finish the calls that did not.
+const REPLICA_RETURN: Us = 5 * SECOND;
+
 /// The data loss so far.
 #[derive(Default)]
 pub struct Losses {
@@ -26,6 +29,8 @@ pub struct Losses {
     flushed: bool,
     rolling_until: Us,
     pub clock_stepped: bool,
+    /// Until when clients may go on without a replica that was missing or slow.
+    unconfirmed_until: Us,
 }
 
 impl World {
@@ -161,6 +166,7 @@ impl World {
 
     pub fn restart(&mut self, node: usize, kind: Kind, takes: Us) {
         let (guarded, before) = (self.is_guarded(node, kind), self.holders(node));
+        self.excuse_unconfirmed_writes(takes);
         self.connections_where(|it| it.node == node).into_iter().for_each(|id| self.close(id));
         let server = &mut self.nodes[node];
         server.save();
@@ -278,6 +284,18 @@ impl World {
         }
     }
 
+    /// Records that a replica is missing or slow for `time`, so that clients with the default options go on without it.
+    pub fn excuse_unconfirmed_writes(&mut self, time: Us) {
+        self.losses.unconfirmed_until = self.losses.unconfirmed_until.max(now() + time + REPLICA_RETURN);
+    }
+
+    /// Whether the default options cover a failover, after which the old primary stays one for the time `both`.
+    fn awaits_replica(&self, both: Us) -> bool {
+        let can_ask = both == 0 || self.plan.servers == Servers::Sentinels;
+        let is_on = !self.plan.ignores_replicas && self.plan.database.is_none();
+        is_on && can_ask && now() > self.losses.unconfirmed_until
+    }
+
     /// Promotes the replica. The old primary is down for a while, becomes a replica immediately, or stays a primary.
     pub fn fail_over(&mut self, old: usize, lasts: Us, random: u32) {
         let both = match (random % 3, self.plan.servers) {
@@ -291,6 +309,8 @@ impl World {
     /// The old primary is `down_for` a while, or stays a primary for the time `both`. Clients may get locks from it for the time `overlap`.
     pub fn promote_replica(&mut self, old: usize, down_for: Option<Us>, both: Us, overlap: Us) {
         let (new, before) = (old ^ 1, self.holders(old));
+        let is_confirmed = self.plan.confirm_replicas || self.awaits_replica(both);
+        self.excuse_unconfirmed_writes(both.max(down_for.unwrap_or_default()));
         self.nodes[new].succeeded = self.replication_id(old);
         (self.primaries[old / 2], self.nodes[new].promoted) = (new, now());
         (self.nodes[old].replicated, self.nodes[new].replicated) = (None, None);
@@ -305,13 +325,17 @@ impl World {
             world.nodes[old].engine.keyspace.read_only = true;
             world.replicate(new);
         });
-        if self.plan.confirm_replicas {
+        if is_confirmed {
             self.disrupt(both);
         }
         // A client that is still connected from this server's previous term as primary does not notice the failover.
         let noticed = self.connections_where(|it| it.node == new).is_empty();
-        if self.plan.confirm_replicas && (noticed || self.fences.1 == 0) {
-            return self.excuse(Guarantee::Durability, overlap);
+        if is_confirmed && (noticed || self.fences.1 == 0) {
+            // The replica has every update and result that was reported. A rate limit waits for no replica.
+            if !matches!(self.plan.workload, Workload::Atomic | Workload::RunOnce) {
+                self.excuse(Guarantee::Durability, overlap);
+            }
+            return;
         }
         let guarded = self.plan.restart_guard == Some(true) && both == 0 && noticed && !self.is_cluster();
         self.record_lost_locks(&before, new, guarded);

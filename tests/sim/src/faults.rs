@@ -230,7 +230,10 @@ impl World {
                 server.engine.keyspace.read_only = true;
                 after(lasts, move |world| world.nodes[node].engine.keyspace.read_only = false);
             }
-            Kind::ReplicaLag => server.lags_until = server.lags_until.max(end),
+            Kind::ReplicaLag => {
+                server.lags_until = server.lags_until.max(end);
+                self.excuse_unconfirmed_writes(lasts);
+            }
             Kind::Failover => self.fail_over(node, lasts, random),
             Kind::SlotMove => {
                 self.move_slot(lasts);

@@ -70,6 +70,7 @@ impl World {
             Kind::MoveName => self.fail_over(node, lasts, 0),
             _ => {
                 self.nodes[node].stall_copies(end);
+                self.excuse_unconfirmed_writes(lasts);
                 after(lasts, move |world| world.lose_recent_writes(node));
             }
         }

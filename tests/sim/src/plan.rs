@@ -79,6 +79,8 @@ pub struct Plan {
     pub delay: Us,
     pub restart_guard: Option<bool>,
     pub confirm_replicas: bool,
+    /// Without `confirm_replicas`, whether the option is 0 instead of unset.
+    pub ignores_replicas: bool,
     /// Every second process has `exact_keys`, and so takes another lock of the same name.
     pub mixed_exact_keys: bool,
     /// The servers of a quorum start with the run, at most this far apart.
@@ -138,6 +140,7 @@ impl Plan {
             delay: if matches!(workload, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
             restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
             confirm_replicas: matches!(servers, DnsName | Sentinels) && rng.bool(),
+            ignores_replicas: seeded_rng(seed, "replicas", 0).u8(..4) == 0,
             new_deployment: pick(&mut seeded_rng(seed, "deployment", 0), &[None, None, None, Some(0), Some(ttl)])
                 .filter(|_| matches!(servers, Quorum(_))),
             mixed_exact_keys: workload == Lock && seeded_rng(seed, "twins", 0).u8(..5) == 0,
@@ -191,6 +194,7 @@ impl Plan {
             workload: pick(rng, &[Lock, Lock, MultiLock, RwLock, Semaphore, Election]),
             delay: 0,
             confirm_replicas: rng.u8(..4) == 0,
+            ignores_replicas: false,
             new_deployment: None,
             mixed_exact_keys: false,
             malformed_replies: false,
@@ -239,6 +243,7 @@ impl Plan {
             delay: 0,
             restart_guard: None,
             confirm_replicas: false,
+            ignores_replicas: false,
             mixed_exact_keys: false,
             new_deployment: None,
             drift: false,
@@ -367,6 +372,11 @@ impl Plan {
 
     pub fn has_exact_keys(&self, process: usize) -> bool {
         self.mixed_exact_keys && process % 2 == 1
+    }
+
+    pub fn waits_for_replicas(&self) -> bool {
+        let has_replicas = !matches!(self.servers, Servers::Single | Servers::Quorum(_)) && self.database.is_none();
+        self.confirm_replicas || (has_replicas && !self.ignores_replicas)
     }
 
     pub fn voters(&self) -> usize {

@@ -21,6 +21,8 @@ pub struct Sentinels {
     pub stale: Option<(usize, usize, u64)>,
     /// The only sentinel that knows the primary, while the others answer null.
     only_informed: Option<usize>,
+    /// The primary that the first sentinel has begun to replace.
+    pub failover_of: Option<usize>,
 }
 
 /// Starts the one kind of sentinel fault that this seed has, if any.
@@ -102,7 +104,17 @@ impl World {
             b"MASTER" => {
                 let (ip, epoch) = (format!("n{primary}"), epoch.to_string());
                 let age = ((now() - self.nodes[primary].promoted) / MS).to_string();
-                let fixed = ["ip", &ip, "port", "6379", "num-slaves", "1"];
+                let server = &self.nodes[primary];
+                let is_cut_off = self.sentinels.stale.is_none_or(|(stale, ..)| stale != node);
+                let silence = server
+                    .cut_off_since
+                    .filter(|_| is_cut_off && !server.has_frozen_replica)
+                    .map_or(now() % SECOND, |since| now() - since);
+                let silence = (silence / MS).to_string();
+                let fails_over = node == NODES.start && self.sentinels.failover_of == Some(primary);
+                let flags = if fails_over { "master,failover_in_progress" } else { "master" };
+                let fixed =
+                    ["ip", &ip, "port", "6379", "num-slaves", "1", "flags", flags, "last-ok-ping-reply", &silence];
                 list(
                     &[&fixed[..], &["config-epoch", &epoch, "role-reported-time", &age, "num-other-sentinels", "2"]]
                         .concat(),

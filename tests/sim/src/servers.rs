@@ -37,6 +37,8 @@ pub struct Node {
     pub lags_until: Us,
     /// Since when its replica has not reported, during a partition.
     pub cut_off_since: Option<Us>,
+    /// The same is due to the replica, so that the sentinels and the other nodes still reach this server.
+    pub has_frozen_replica: bool,
     /// The send time of the last command that it ran.
     pub last_sent: Us,
     /// The commands and subcommands that its ACL forbids.
@@ -77,6 +79,7 @@ impl Node {
                 replicated,
                 lags_until,
                 cut_off_since: None,
+                has_frozen_replica: false,
                 last_sent,
                 denied: Vec::new(),
                 eviction: None,
@@ -197,7 +200,10 @@ impl World {
         let is_followed = replica.is_some_and(|it| it.engine.keyspace.read_only && it.started <= now());
         // A primary that is cut off does not see a promotion. Redis counts the lag in whole seconds of its clock.
         let lag = cut_off_since.map(|since| now() / SECOND - since / SECOND).or(is_followed.then_some(0));
-        let replica = lag.map(|lag| format!("slave0:state=online,lag={lag}\n")).unwrap_or_default();
+        let (offset, acknowledged) =
+            (engine.keyspace.writes + 1, self.nodes[node].replicated.map_or(0, |writes| writes + 1));
+        let line = |lag| format!("slave0:ip=n{},port=6379,state=online,offset={acknowledged},lag={lag}\n", node ^ 1);
+        let replica = format!("{}master_repl_offset:{offset}\n", lag.map(line).unwrap_or_default());
         let memory = |(policy, count)| format!("maxmemory:1\nmaxmemory_policy:{policy}\nevicted_keys:{count}\n");
         let memory = self.nodes[node].eviction.map(memory).unwrap_or_default();
         Reply::text(format!(
@@ -244,7 +250,7 @@ impl World {
 
     /// Whether a replica has what this connection has written.
     pub fn is_replicated(&self, id: usize) -> bool {
-        self.nodes[self.connections[id].node].replicated >= Some(self.connections[id].wrote)
+        self.has_replicas() && self.nodes[self.connections[id].node].replicated >= Some(self.connections[id].wrote)
     }
 
     /// Returns the file name, without directory and extension, of the core's script that this command runs.
@@ -264,7 +270,7 @@ impl World {
         let locks: Vec<_> = match script {
             "acquire_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
-            "take_tokens" | "take_tokens_combined" | "confirm_replicas" | "inspect" | "holders" => vec![],
+            "take_tokens" | "take_tokens_combined" | "touch" | "record_grace" | "inspect" | "holders" => vec![],
             "read_record" | "store_record" => vec![],
             "read_job" | "sync_job" | "record_lock_delay" | "transfer" | "count" | "compare_and_set" | "fenced_set" => {
                 vec![]

@@ -51,7 +51,7 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
         claim_window: Some(duration(plan.claim_window)),
         exact_keys: Some(plan.has_exact_keys(process)),
         restart_guard: plan.restart_guard,
-        confirm_replicas: Some(plan.confirm_replicas.into()),
+        confirm_replicas: (plan.confirm_replicas || plan.ignores_replicas).then_some(plan.confirm_replicas.into()),
         ..ClientOptions::default()
     };
     let urls = if plan.partitions { vec![partitions::url(&plan, process)] } else { plan.urls() };

@@ -12,7 +12,7 @@ use crate::backend::reply::{
     Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, LockDelay, Release, StoreRecord, StoreResult,
+    Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, LockDelay, Release, StoreRecord, StoreResult, Urgency,
 };
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscription;
@@ -95,7 +95,7 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
             let attempt =
                 Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, is_new, leaves };
             match session.acquire(attempt).await? {
-                AcquireReply::Granted { fence } if fence > MAX_FENCE => {
+                AcquireReply::Granted { fence, .. } if fence > MAX_FENCE => {
                     session.release(op.contender(), Duration::ZERO).await?;
                     Err(fence_exhausted(&op.key))
                 }
@@ -112,11 +112,17 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         S::IS_PIPELINED
     }
 
-    fn claim(&self, grant: Grant<'_>, ttl: Duration, _as_acquire: Option<Duration>) -> Response<Ownership> {
-        self.extend(grant, ttl, false)
+    fn claim(
+        &self,
+        grant: Grant<'_>,
+        ttl: Duration,
+        _as_acquire: Option<Duration>,
+        urgency: Urgency,
+    ) -> Response<Ownership> {
+        self.extend(grant, ttl, false, urgency)
     }
 
-    fn extend(&self, grant: Grant<'_>, ttl: Duration, _background: bool) -> Response<Ownership> {
+    fn extend(&self, grant: Grant<'_>, ttl: Duration, _background: bool, _: Urgency) -> Response<Ownership> {
         self.run(Operation { priority: Priority::Renewal(ttl), ..by_holder(grant) }, move |session, op| async move {
             session.extend(op.contender(), whole_ms(ttl), 0).await.map(Ownership::of)
         })
@@ -128,7 +134,7 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         })
     }
 
-    fn raise_fence(&self, grant @ Grant { fence, .. }: Grant<'_>, _confirmed: bool) -> Response<Ownership> {
+    fn raise_fence(&self, grant @ Grant { fence, .. }: Grant<'_>, _confirmed: bool, _: Urgency) -> Response<Ownership> {
         self.run(by_holder(grant), move |session, op| async move {
             session.extend(op.contender(), Duration::ZERO, fence).await.map(Ownership::of)
         })

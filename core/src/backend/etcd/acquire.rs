@@ -70,7 +70,7 @@ impl Etcd {
                         also_admitted(taken, later.iter().map(String::as_str))
                             .for_each(|next| self.database.wake(next, 0));
                     }
-                    return Ok(AcquireReply::Granted { fence });
+                    return Ok(AcquireReply::granted(fence));
                 }
                 Outcome::NotAdmitted(Some(state)) => state,
                 Outcome::NotAdmitted(None) => {

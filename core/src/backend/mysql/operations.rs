@@ -197,7 +197,7 @@ impl MySql {
         let outcome = self.pool.write_with_session_state(upsert).await?;
         Ok(match outcome.insert_id {
             id if outcome.matched == 0 || id <= UNDECIDED => None,
-            id @ GRANTED.. => Some(AcquireReply::Granted { fence: id - GRANTED }),
+            id @ GRANTED.. => Some(AcquireReply::granted(id - GRANTED)),
             // To join the queue, a waiter needs the name of the queue lock.
             id => attempt
                 .ticket
@@ -347,7 +347,7 @@ impl DatabaseSession for MySql {
             }
         };
         self.queue.leave_as_holder(contender.token, ttl).await;
-        Ok(AcquireReply::Granted { fence })
+        Ok(AcquireReply::granted(fence))
     }
 
     async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {

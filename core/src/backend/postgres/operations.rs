@@ -223,7 +223,7 @@ impl DatabaseSession for PostgreSql {
                 let busy = busy(ticket.and(Some(ahead?)), assigned?, Duration::from_micros(retry_in?));
                 AcquireReply::Busy(Busy { was_queued, upkeep, ..busy })
             }
-            fence => AcquireReply::Granted { fence },
+            fence => AcquireReply::granted(fence),
         })
     }
 

@@ -46,10 +46,10 @@ const FORGETS: Risk = FORGETS_WITHOUT_AOF.or(&[(
 const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
     "a failover can promote a replica that lacks a lock, which admits a second holder",
-    RESTART_GUARD.0,
-    RESTART_GUARD.1,
+    "leave confirm_replicas unset in all clients, and keep the replicas connected",
+    "each grant and each update takes a round trip to the replicas",
 )
-.or(&[CONFIRM_REPLICAS])
+.or(&[RESTART_GUARD, CONFIRM_REPLICAS])
 .fenced();
 const OLD_PRIMARY_GRANTS: Risk = Risk::new(
     Check::MinReplicas,
@@ -84,7 +84,10 @@ const GUARDED: Risk =
 pub(super) struct Protection {
     /// Whether the restart guard is on, and can identify the server.
     pub is_guarded: bool,
-    pub confirm_replicas: u32,
+    /// `None` if the client waits for the replicas that the primary has.
+    pub confirm_replicas: Option<u32>,
+    /// Whether sentinels or a cluster can tell a missing replica from a failover.
+    pub has_witnesses: bool,
 }
 
 /// A server that speaks the protocol of Redis, but whose locks are not exclusive.
@@ -154,11 +157,12 @@ pub(super) fn replication(
     known_replicas: Option<u32>,
     protection: Protection,
 ) -> [(Check, Verdict); 2] {
-    let Protection { is_guarded, confirm_replicas } = protection;
-    let judge = |risk, cover: &dyn Fn(u32) -> Option<Verdict>| -> Verdict {
+    let Protection { is_guarded, confirm_replicas, has_witnesses } = protection;
+    let judge = |risk, default_covers: bool, cover: &dyn Fn(u32) -> Option<Verdict>| -> Verdict {
         let connected = info.get::<u32>("connected_slaves")?;
         let count = connected.max(known_replicas.unwrap_or(0));
-        let mut detail = format!("the number of replicas is {count}, and confirm_replicas is {confirm_replicas}");
+        let setting = confirm_replicas.map_or("not set".to_owned(), |count| count.to_string());
+        let mut detail = format!("the number of replicas is {count}, and confirm_replicas is {setting}");
         if count > connected {
             // Sentinels never forget a replica, and waiting for one that is gone would stop all locks.
             detail += &format!(
@@ -168,7 +172,7 @@ pub(super) fn replication(
         }
         let verdict = match count {
             0 => ok("there is no replica"),
-            _ if count <= confirm_replicas => ok(detail),
+            _ if confirm_replicas.map_or(default_covers && connected > 0, |required| count <= required) => ok(detail),
             _ => cover(count).unwrap_or_else(|| risk_if(true, risk, detail)),
         }?;
         if verdict.0.is_none() && known_replicas.is_none() {
@@ -178,7 +182,10 @@ pub(super) fn replication(
     };
     let guard = |_: u32| is_guarded.then(|| ok("the restart guard covers a failover"));
     let minimum = |count: u32| needs_replicas(info).then(|| min_replicas(config, count));
-    [(Check::Replication, judge(FAILOVER_LOSES, &guard)), (Check::MinReplicas, judge(OLD_PRIMARY_GRANTS, &minimum))]
+    [
+        (Check::Replication, judge(FAILOVER_LOSES, true, &guard)),
+        (Check::MinReplicas, judge(OLD_PRIMARY_GRANTS, has_witnesses, &minimum)),
+    ]
 }
 
 /// INFO has this field only if min-replicas-to-write is in effect.
@@ -212,6 +219,23 @@ pub(super) fn connections(info: &Facts) -> Verdict {
 mod tests {
     use super::*;
     use crate::backend::checks::tests::{facts, status};
+
+    fn fixed(is_guarded: bool, confirm_replicas: u32) -> Protection {
+        Protection { is_guarded, confirm_replicas: Some(confirm_replicas), has_witnesses: false }
+    }
+
+    #[test]
+    fn the_default_covers_a_failover_and_with_witnesses_also_an_old_primary() {
+        for (info, known, has_witnesses, expected) in [
+            ("connected_slaves:2", 0, false, ["ok", "risk"]),
+            ("connected_slaves:2", 3, true, ["ok", "ok"]),
+            ("connected_slaves:0", 1, true, ["risk", "risk"]),
+        ] {
+            let protection = Protection { is_guarded: false, confirm_replicas: None, has_witnesses };
+            let verdicts = replication(&facts(info), &facts(""), Some(known), protection);
+            assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), expected, "{info} {known}");
+        }
+    }
 
     #[test]
     fn only_an_unsafe_look_alike_has_a_version_finding() {
@@ -254,7 +278,7 @@ mod tests {
             ("aof_enabled:0", "", true, "ok"),
             ("", "", false, "unknown"),
         ] {
-            let verdict = persistence(&facts(info), &facts(config), Protection { is_guarded, confirm_replicas: 0 });
+            let verdict = persistence(&facts(info), &facts(config), fixed(is_guarded, 0));
             assert_eq!(status(verdict), expected, "{info} {config} {is_guarded}");
         }
     }
@@ -272,7 +296,7 @@ mod tests {
             ("", 1, true, 1, ["unknown", "unknown"]),
         ] {
             let config = facts("min-replicas-to-write:1 min-replicas-max-lag:10");
-            let verdicts = replication(&facts(info), &config, Some(known), Protection { is_guarded, confirm_replicas });
+            let verdicts = replication(&facts(info), &config, Some(known), fixed(is_guarded, confirm_replicas));
             assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), expected, "{info} {known} {confirm_replicas}");
         }
     }
@@ -280,7 +304,7 @@ mod tests {
     #[test]
     fn replicas_that_no_sentinel_has_counted_are_never_ok() {
         for (confirm_replicas, expected) in [(0, "risk"), (1, "unknown")] {
-            let protection = Protection { is_guarded: false, confirm_replicas };
+            let protection = fixed(false, confirm_replicas);
             let verdicts = replication(&facts("connected_slaves:1"), &facts(""), None, protection);
             assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), [expected; 2]);
         }

@@ -36,7 +36,7 @@ pub(super) fn rewritten(reply: Reply) -> Decoded<Rewritten> {
 pub(super) fn acquire(reply: Reply) -> Decoded<AcquireReply> {
     match [0, 1, 2, 3].map(|index| reply.integer(index)) {
         [Some(fence @ MIN_FENCE..), None, ..] | [Some(1), Some(fence @ 1..), ..] => {
-            Ok(AcquireReply::Granted { fence: fence as u64 })
+            Ok(AcquireReply::Granted { fence: fence as u64, held_back: reply.held_back })
         }
         [Some(0), Some(pttl), Some(rank), Some(ticket)] => Ok(AcquireReply::Busy(Busy {
             expiry: expiry(pttl),
@@ -61,7 +61,7 @@ fn expiry(pttl: i64) -> Expiry {
 
 pub(super) fn acquire_all(reply: Reply) -> Decoded<AcquireAllReply> {
     match (reply.code(), reply.unsigned(1)) {
-        (1, Some(fence)) => Ok(AcquireAllReply::Granted { fence }),
+        (1, Some(fence)) => Ok(AcquireAllReply::Granted { fence, held_back: reply.held_back }),
         (0, Some(index)) => {
             let is_held = reply.integer(2).is_some_and(|pttl| expiry(pttl) != Expiry::Free);
             Ok(AcquireAllReply::Busy { index: index as usize, is_held, resent: reply.resent })

@@ -4,6 +4,7 @@
 use super::checks::{self, Imitation};
 use super::connection::proxy;
 use super::errors::send_command;
+use super::replica_list::ReplicaList;
 use crate::backend::checks::Facts;
 use crate::error::backend::BackendError;
 use futures_util::future::try_join_all;
@@ -21,14 +22,19 @@ pub(crate) struct Info {
     /// Changes with each restart.
     pub run_id: String,
     /// Changes with each restart and each promotion.
-    replication_id: String,
+    pub replication_id: String,
     /// The replication ID of the server's former primary, or of the snapshot that it has loaded.
-    former_replication_id: Option<String>,
+    pub former_replication_id: Option<String>,
+    /// Whether it is a replica whose link to its primary is up.
+    pub follows_primary: bool,
+    pub replicas: ReplicaList,
     /// `master`, `slave` or `sentinel`; empty if the server does not report it.
     pub role: String,
     pub is_cluster: bool,
     /// A lower bound, because the server reports whole seconds.
     pub uptime: Duration,
+    /// The server's clock, or zero if it does not report it.
+    pub time: Duration,
     /// `maxmemory-policy`, if the server evicts keys when it is full.
     pub eviction_policy: Option<String>,
     pub imitation: Option<Imitation>,
@@ -83,11 +89,9 @@ pub(super) async fn confirm_cluster(mut info: Info, connection: &MultiplexedConn
     info
 }
 
-/// Counts the replicas that follow a primary. They report once a second.
-pub(super) async fn count_replicas(connection: &MultiplexedConnection) -> Result<usize, BackendError> {
-    let reply = into_string(send_command(connection.clone(), redis::cmd("INFO").arg("replication")).await?);
-    let is_recent = |line: &&str| line.split(',').any(|field| matches!(field, "lag=0" | "lag=1" | "lag=2"));
-    Ok(reply.lines().filter(|line| line.contains("state=online")).filter(is_recent).count())
+/// Reads the role and the replicas.
+pub(super) async fn fetch_replication(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
+    read_sections(connection, &["replication"]).await
 }
 
 /// Whether this reply to `INFO replication` comes from a primary.
@@ -96,6 +100,11 @@ pub(super) fn is_primary(reply: Value) -> bool {
 }
 
 impl Info {
+    /// Identifies one start or promotion of one server.
+    pub(crate) fn term(&self) -> String {
+        format!("{}/{}", self.run_id, self.former_replication_id.as_deref().unwrap_or_default())
+    }
+
     /// Whether the server was a replica before, or has loaded the snapshot of a server that had one.
     pub(crate) fn was_promoted(&self) -> bool {
         self.former_replication_id.is_some()
@@ -142,12 +151,14 @@ pub(crate) async fn server_time(connection: &MultiplexedConnection) -> Result<Du
     if let Some(us) = reply.lines().find_map(|line| line.strip_prefix("server_time_usec:")?.trim().parse().ok()) {
         return Ok(Duration::from_micros(us));
     }
-    let Value::Array(time) = send_command(connection.clone(), &redis::cmd("TIME")).await? else {
-        return Ok(Duration::ZERO);
-    };
-    let mut parts = time.into_iter().map(|part| into_string(part).parse().unwrap_or(0));
-    let seconds = Duration::from_secs(parts.next().unwrap_or(0));
-    Ok(seconds.saturating_add(Duration::from_micros(parts.next().unwrap_or(0))))
+    Ok(parse_time(send_command(connection.clone(), &redis::cmd("TIME")).await?).unwrap_or_default())
+}
+
+/// Parses the reply to TIME.
+pub(super) fn parse_time(reply: Value) -> Option<Duration> {
+    let Value::Array(parts) = reply else { return None };
+    let mut parts = parts.into_iter().map(|part| into_string(part).parse().ok());
+    Some(Duration::from_secs(parts.next()??).saturating_add(Duration::from_micros(parts.next()??)))
 }
 
 pub(crate) fn into_string(value: Value) -> String {
@@ -166,6 +177,9 @@ fn parse(reply: &str) -> Info {
         run_id: field("run_id"),
         replication_id: field("master_replid"),
         former_replication_id: Some(field("master_replid2")).filter(|id| id.contains(|digit| digit != '0')),
+        follows_primary: field("master_link_status") == "up",
+        replicas: ReplicaList::parse(reply),
+        time: Duration::from_micros(field("server_time_usec").parse().unwrap_or_default()),
         is_cluster: reply.contains("_mode:cluster"),
         role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
         uptime: Duration::from_secs(uptime.saturating_sub(1)),

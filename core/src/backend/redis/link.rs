@@ -1,6 +1,7 @@
 //! The interface between the Redis backend and what carries its calls: one server, or a cluster.
 
 use super::connection::dedicated::DedicatedConnection;
+use super::replication::Replication;
 use super::reply::Reply;
 use super::script::Call;
 use crate::backend::interface::Connection;
@@ -8,6 +9,9 @@ use crate::backend::reply::{Response, Scanned};
 use crate::error::backend::BackendError;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// A dedicated connection, and the replicas that must confirm its writes.
+pub(crate) type Dedicated = (DedicatedConnection, Option<Arc<Replication>>);
 
 /// Delivers calls to the server that has their keys. The defaults suit a server that has all keys.
 pub(crate) trait Link: Connection {
@@ -17,7 +21,7 @@ pub(crate) trait Link: Connection {
     fn run_in_background(&self, call: Arc<Call>, retry_for: Duration);
     /// Returns a connection to the owner of `key` for one caller's exclusive use. If all are in use, waits for up to `wait`.
     /// Set `fresh` if the caller's previous connection turned out to have broken while idle.
-    fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection>;
+    fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<Dedicated>;
     /// Records an error from a dedicated connection. Returns whether it means that the key has moved, or is moving, to another node.
     fn note_redirect(&self, _error: &BackendError) -> bool {
         false

@@ -5,6 +5,7 @@
 mod atomic;
 mod checks;
 mod cluster;
+mod cluster_view;
 mod connection;
 mod constants;
 mod decode;
@@ -17,7 +18,8 @@ pub(crate) mod memory;
 mod operations;
 mod priority;
 mod rate_limiter;
-mod replicas;
+mod replica_list;
+mod replication;
 mod reply;
 mod reply_shape;
 mod restart_guard;

@@ -1,9 +1,9 @@
 //! A successful reply from Redis, and access to its elements.
 
-use super::info::RunId;
 use super::reply_shape::MIN_FENCE;
 use crate::error::backend::BackendError;
 use redis::Value;
+use std::time::Duration;
 
 /// The reply to a call. Our scripts return an integer, or an array of integers, strings and nils.
 #[derive(Debug, Clone, PartialEq)]
@@ -11,11 +11,15 @@ pub(crate) struct Reply {
     pub value: Value,
     /// The call was sent more than once, so it may have run more than once.
     pub resent: bool,
-    /// The run ID of the server that replied, if it was known.
-    pub run_id: Option<RunId>,
+    /// How long the call waited for a grace period before it was first sent.
+    pub held_back: Duration,
 }
 
 impl Reply {
+    pub(crate) fn new(value: Value) -> Reply {
+        Reply { value, resent: false, held_back: Duration::ZERO }
+    }
+
     /// Returns an element of an array. Any other value is treated as an array of one.
     fn at(&self, index: usize) -> Option<&Value> {
         match &self.value {
@@ -29,9 +33,9 @@ impl Reply {
         self.integer(0).unwrap_or(i64::MIN)
     }
 
-    /// Whether a script that can grant or extend a lock has done so.
-    pub(crate) fn is_grant(&self) -> bool {
-        matches!(self.code(), 1 | MIN_FENCE..)
+    /// Whether a call that can grant or extend a lock, or update a key, has done so.
+    pub(crate) fn is_success(&self) -> bool {
+        matches!(self.code(), 1 | MIN_FENCE..) || self.value == Value::Okay
     }
 
     pub(crate) fn integer(&self, index: usize) -> Option<i64> {
@@ -73,7 +77,7 @@ mod tests {
     fn reads_integers_strings_and_nils() {
         let items = vec![Value::Int(7), Value::BulkString(b"f\xffx".to_vec()), Value::Nil];
         let Outcome::Value(value) = Outcome::of(Ok(Value::Array(items))) else { panic!("not read") };
-        let reply = Reply { value, resent: false, run_id: None };
+        let reply = Reply::new(value);
         assert_eq!((reply.code(), reply.integer(0), reply.text(0)), (7, Some(7), None));
         assert_eq!((reply.integer(1), reply.text(1)), (None, Some("f\u{fffd}x".to_owned())));
         assert_eq!((reply.integer(2), reply.text(2)), (None, None));
@@ -85,8 +89,8 @@ mod tests {
         for value in
             [Value::Array(vec![]), Value::Array(vec![Value::Nil]), Value::Nil, Value::BulkString(b"1".to_vec())]
         {
-            assert!(![1, 0, -1].contains(&Reply { value, resent: false, run_id: None }.code()));
+            assert!(![1, 0, -1].contains(&Reply::new(value).code()));
         }
-        assert_eq!(Reply { value: Value::Int(7), resent: false, run_id: None }.code(), 7, "a lone number");
+        assert_eq!(Reply::new(Value::Int(7)).code(), 7, "a lone number");
     }
 }

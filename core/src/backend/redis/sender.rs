@@ -1,7 +1,6 @@
 //! The state of the Redis backend, and the path by which it sends a call and decodes the reply.
 
 use super::link::Link;
-use super::replicas;
 use super::reply::Reply;
 use super::script::Call;
 use crate::backend::reply::Response;
@@ -26,16 +25,13 @@ pub(super) struct Redis {
 }
 
 impl Redis {
-    /// Sends `call`. With `confirm_replicas`, a grant is reported only once the replicas have it.
+    /// Sends `call`, and decodes its reply.
     pub(super) fn send<T: 'static>(
         &self,
         call: impl Into<Arc<Call>>,
         decode: fn(Reply) -> Result<T, BackendError>,
     ) -> Response<T> {
-        let reply = match self.setup.settings.confirm_replicas {
-            0 => self.link.run(call.into()),
-            _ => replicas::run_confirmed(self.link.clone(), call.into(), &self.setup.settings),
-        };
+        let reply = self.link.run(call.into());
         Box::pin(async move { decode(reply.await?) })
     }
 }

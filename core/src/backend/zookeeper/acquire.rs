@@ -99,7 +99,7 @@ impl Session {
                 let mut waiters = self.waiters.locked();
                 waiters.remove(token);
                 waiters.set_usage(key, if is_alone { Usage::Alone } else { Usage::Contended });
-                return Ok(AcquireReply::Granted { fence });
+                return Ok(AcquireReply::granted(fence));
             }
         }
     }

@@ -10,7 +10,7 @@
 use super::rivals::Rivals;
 use super::state::AttemptFailure;
 use crate::backend::reply::{AcquireReply, Expiry, Ownership};
-use crate::backend::request::{Acquire, Grant, IfBusy};
+use crate::backend::request::{Acquire, Grant, IfBusy, Urgency};
 use crate::backend::{interface::Backend, keys::Keys, mode::Mode, token};
 use crate::lease::client_state::ClientState;
 use crate::lease::grant::{Granted, presence_flags};
@@ -109,8 +109,9 @@ impl Round {
 
     /// Handles replies until the outcome is decided, or until `wait_deadline`.
     pub(super) async fn run(mut self, wait_deadline: Option<Instant>) -> Result<Granted, FailedRound> {
-        let deadline = self.started + votes::validity(self.ttl, self.client.settings.drift);
+        let validity = votes::validity(self.ttl, self.client.settings.drift);
         let reason = loop {
+            let deadline = self.started + validity;
             self.send_raises();
             let is_past = |moment| self.client.clock.now() >= moment;
             match self.agreement.step() {
@@ -188,7 +189,8 @@ impl Round {
             self.agreement.set_min_fence(self.client.min_fence(self.started));
         }
         match reply {
-            Reply::Acquire(Ok(AcquireReply::Granted { fence })) => {
+            Reply::Acquire(Ok(AcquireReply::Granted { fence, held_back })) => {
+                self.started = self.started + held_back;
                 self.results[server] = Some(Ok(()));
                 self.agreement.granted(server, fence);
             }
@@ -220,7 +222,7 @@ impl Round {
     fn send_raises(&mut self) {
         for (server, fence) in self.agreement.take_raises() {
             let grant = Grant { keys: &self.keys, token: &self.token, fence, label: "" };
-            let response = self.client.backends[server].raise_fence(grant, false);
+            let response = self.client.backends[server].raise_fence(grant, false, Urgency::default());
             self.raises.push(server, Box::pin(async move { Reply::Raise(fence, response.await) }));
         }
     }

@@ -3,14 +3,17 @@
 use super::held_lock::HeldLock;
 use super::machine::{End, Event, Request};
 use crate::backend::reply::{Ownership, Response};
-use crate::backend::{interface::Backend, request::Grant};
+use crate::backend::{
+    interface::Backend,
+    request::{Grant, Urgency},
+};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::export::Export;
 use crate::quorum::{ballot::Ballot, votes::Verdict};
 use crate::runtime::{clock::Moment, events};
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
-use tokio::sync::MutexGuard;
+use tokio::{sync::MutexGuard, time::Instant};
 
 const CONFIRM: &str = "confirm the lease on";
 const EXTEND: &str = "extend the lease on";
@@ -52,7 +55,9 @@ impl HeldLock {
             self.handle_while_held(Event::Extending { ttl })?;
             self.ensure_outlasts_old_primary()?;
             let server_ttl = self.validity().server_ttl(&self.client.settings, ttl, sent);
-            let ballot = self.ask(EXTEND, sent, |backend, grant| backend.extend(grant, server_ttl, background)).await?;
+            let ballot = self
+                .ask(EXTEND, sent, |backend, grant| backend.extend(grant, server_ttl, background, self.urgency(ttl)))
+                .await?;
             self.ensure_held()?;
             self.ensure_outlasts_old_primary()?;
             self.handle_while_held(Event::Extended { sent, ttl }).map(|()| ballot)
@@ -68,10 +73,17 @@ impl HeldLock {
     async fn revalidate(self: &Arc<Self>) -> Result<Ballot<Ownership>> {
         self.ensure_held()?;
         let (sent, server_ttl) = (self.client.clock.now(), self.server_ttl_until_expiry());
-        let result = self.ask(CONFIRM, sent, |backend, grant| backend.extend(grant, server_ttl, true)).await;
+        let result = self
+            .ask(CONFIRM, sent, |backend, grant| backend.extend(grant, server_ttl, true, self.urgency(self.ttl())))
+            .await;
         let result = result.and_then(|ballot| self.handle_while_held(Event::Revalidated { sent }).map(|()| ballot));
         self.record_result(&result);
         result
+    }
+
+    /// The urgency of a request that keeps the lease for `ttl`.
+    fn urgency(&self, ttl: Duration) -> Urgency {
+        Urgency { lease_ttl: Some(ttl), deadline: Some(Instant::now() + self.remaining()), is_renewal: true }
     }
 
     /// Sends a request to all servers, and fails unless a majority confirms that the lock is ours.
@@ -115,7 +127,7 @@ impl HeldLock {
 
     /// Claims a server that hands us the lock after the lease has started. It counts from the next extension on.
     pub(in crate::lease) fn claim_late_handoff(self: Arc<Self>, server: usize) {
-        let response = self.client.backends[server].claim(self.grant(), self.server_ttl(), None);
+        let response = self.client.backends[server].claim(self.grant(), self.server_ttl(), None, Urgency::default());
         self.client.process.spawn(async move {
             if let Some(Ok(reply)) = self.until_ended(response).await {
                 self.on_late_claim_reply(server, reply);
@@ -132,7 +144,9 @@ impl HeldLock {
         let _sending = self.sending.lock().await;
         let started = self.client.clock.now();
         // A majority has confirmed this fence for another lock, so it counts however far it is ahead of the clock.
-        let raise = |backend: &dyn Backend| backend.raise_fence(Grant { fence, ..self.grant() }, true);
+        let raise = |backend: &dyn Backend| {
+            backend.raise_fence(Grant { fence, ..self.grant() }, true, self.urgency(self.ttl()))
+        };
         let mut ballot = Ballot::send_guarded(&self.client, raise, Ownership::is_confirmed);
         if ballot.decide().await != Verdict::Yes {
             return Err(self.named(ballot.unavailable(&self.client, "set the common fencing token on", started)));

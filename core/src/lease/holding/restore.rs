@@ -12,7 +12,7 @@ use super::machine::{Event, Lacking};
 use super::quorum_view::ServerView;
 use crate::backend::interface::{Backend, using};
 use crate::backend::reply::{AcquireReply, Ownership, Response};
-use crate::backend::request::{Acquire, Grant, IfBusy};
+use crate::backend::request::{Acquire, Grant, IfBusy, Urgency};
 use crate::backend::{subscriptions::SubscriptionState, vote::Vote};
 use crate::error::Result;
 use crate::quorum::ballot::Ballot;
@@ -186,7 +186,7 @@ impl HeldLock {
             background: true,
             is_claim: false,
         };
-        if let Ok(AcquireReply::Granted { fence }) = backend.acquire(&request).await {
+        if let Ok(AcquireReply::Granted { fence, .. }) = backend.acquire(&request).await {
             self.reconcile_fence(server, fence).await;
         }
     }
@@ -195,7 +195,7 @@ impl HeldLock {
     async fn reconcile_fence(self: &Arc<Self>, server: usize, fence: u64) {
         if fence < self.fence() {
             self.with_view(server, |view| view.reported = 0);
-            let _ = self.client.backends[server].raise_fence(self.grant(), false).await;
+            let _ = self.client.backends[server].raise_fence(self.grant(), false, Urgency::default()).await;
         } else {
             self.record_fence(server, fence);
         }

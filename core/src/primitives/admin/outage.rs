@@ -54,7 +54,7 @@ pub(super) fn judge(lock: TestLock, commit_wait: Option<(Option<Risk>, String)>,
             let risk = match error.code.as_str() {
                 "OOM" => FULL,
                 "NOREPLICAS" => BELOW_MIN_REPLICAS,
-                "" if error.maybe_applied && settings.confirm_replicas > 0 => UNCONFIRMED,
+                "" if error.maybe_applied && !error.permanent && settings.confirm_replicas > Some(0) => UNCONFIRMED,
                 _ => CANNOT_GRANT,
             };
             risk_if(true, risk, &error.cause)

@@ -1,7 +1,7 @@
 //! Finds out whether each server can grant a lock, by acquiring, renewing and releasing one. Nothing less detects a full memory, missing
 //! replicas or missing permissions.
 
-use crate::backend::request::{Acquire, Grant, IfBusy, Release};
+use crate::backend::request::{Acquire, Grant, IfBusy, Release, Urgency};
 use crate::backend::{interface::Backend, keys, reply::AcquireReply, token};
 use crate::error::{Error, ErrorKind, Result, backend::BackendError};
 use crate::lease::{client_handle::ClientHandle, client_state::ClientState};
@@ -91,8 +91,11 @@ async fn probe_server(client: &ClientState, backend: &dyn Backend, locks: &[keys
             background: false,
             is_claim: false,
         };
-        if let AcquireReply::Granted { fence } = backend.acquire(&acquire).await.inspect_err(undo)? {
-            backend.extend(Grant { keys, token, fence, label }, 2 * TTL, false).await.inspect_err(undo)?;
+        if let AcquireReply::Granted { fence, .. } = backend.acquire(&acquire).await.inspect_err(undo)? {
+            backend
+                .extend(Grant { keys, token, fence, label }, 2 * TTL, false, Urgency::default())
+                .await
+                .inspect_err(undo)?;
             let was_held = backend.release(release, None).await?;
             return if was_held { Ok(()) } else { Err(BackendError::not_sent("the test lock was lost")) };
         }

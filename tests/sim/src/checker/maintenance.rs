@@ -83,7 +83,7 @@ fn write_pauses(trace: &Trace) -> Verdict {
     // The simulated etcd needs a connection for each probe. The real one has streams.
     let has_probes = trace.plan.database == Some(Database::Consensus);
     let has_dedicated_connections =
-        trace.plan.workload == Workload::Atomic || trace.plan.confirm_replicas || has_probes;
+        trace.plan.workload == Workload::Atomic || trace.plan.waits_for_replicas() || has_probes;
     for (at, event) in trace.events() {
         match *event {
             Event::Reported(Report::Released { began }) if trace.sole_fault(Kind::PauseWrites, at).is_some() => {

@@ -7,8 +7,12 @@ use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, ok, unusable};
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::interface::Connection;
 use crate::backend::keys::Keys;
-use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
-use crate::backend::redis::{link::Link, reply::Reply, script::Call};
+use crate::backend::redis::connection::Connector;
+use crate::backend::redis::{
+    link::{Dedicated, Link},
+    reply::Reply,
+    script::Call,
+};
 use crate::backend::reply::{Pong, Response, Scanned};
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscription;
@@ -66,7 +70,7 @@ impl Link for Cluster {
         self.0.traffic.spawn(|| node.is_down(), start);
     }
 
-    fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
+    fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<Dedicated> {
         let (inner, node) = (self.0.clone(), self.0.owner(Some(key)));
         let connection = node.server.dedicated_connection(key, fresh, wait);
         Box::pin(async move { connection.await.map_err(|error| inner.explain(&node, error)) })

@@ -1,9 +1,11 @@
 //! A pool of connections that one caller uses exclusively. WATCH needs one: on a shared connection, another caller's EXEC would end it.
+//! So does WAIT, which blocks its connection.
 
-use super::connector::Connection;
+use super::connector::{Connection, Connector};
 use crate::backend::redis::errors::{classify, connection_lost};
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::{AdaptiveTimeout, MIN_IDLE_THRESHOLD};
+use crate::net::credentials::REFRESH_EVERY;
 use crate::runtime::Process;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -38,6 +40,7 @@ pub(crate) struct Pool {
     max_age: Option<Duration>,
     /// How often the pool was cleared. A connection that was in use meanwhile is not used again.
     generation: AtomicU64,
+    is_for_transactions: bool,
 }
 
 struct Socket {
@@ -53,14 +56,22 @@ pub(crate) struct DedicatedConnection {
     pool: Arc<Pool>,
     process: &'static Process,
     timeout: Duration,
+    is_new: bool,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Pool {
-    pub(crate) fn new(demoted: Arc<Notify>, max_age: Option<Duration>) -> Pool {
+    pub(crate) fn for_transactions(demoted: Arc<Notify>, url: &Connector) -> Pool {
+        Pool { is_for_transactions: true, ..Pool::for_wait(demoted, url) }
+    }
+
+    /// Its connections are not checked before use, because WAIT can be repeated on another.
+    pub(crate) fn for_wait(demoted: Arc<Notify>, url: &Connector) -> Pool {
         let (idle, is_sweeping, flags, generation) = Default::default();
         let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-        Pool { idle, permits, demoted, is_sweeping, flags, max_age, generation }
+        // The connections are not re-authenticated, so they must not outlive a token.
+        let max_age = url.credentials.as_ref().map(|_| REFRESH_EVERY);
+        Pool { idle, permits, demoted, is_sweeping, flags, max_age, generation, is_for_transactions: false }
     }
 
     /// Closes the idle connections, and retires those in use. Called when they lead to a former primary.
@@ -119,12 +130,14 @@ impl Pool {
             Ok::<_, BackendError>(Socket { connection, driver_task, opened: Instant::now(), generation })
         };
         let timeout = timeouts.request();
-        let wrap = |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, _permit: permit };
+        let is_new = reusable.is_none();
+        let wrap =
+            |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, is_new, _permit: permit };
         let mut opened = match reusable {
             Some((socket, since)) => {
                 let mut reused = wrap(socket);
                 // A gateway may have silently dropped a connection that was idle.
-                if since.elapsed() < MIN_IDLE_THRESHOLD {
+                if since.elapsed() < MIN_IDLE_THRESHOLD || !self.is_for_transactions {
                     return Ok(reused);
                 }
                 if let Some(Ok(())) =
@@ -137,7 +150,9 @@ impl Pool {
             }
             None => wrap(open.await?),
         };
-        opened.check_multi().await?;
+        if self.is_for_transactions {
+            opened.check_multi().await?;
+        }
         Ok(opened)
     }
 }
@@ -161,10 +176,19 @@ impl DedicatedConnection {
 
     /// Sends the commands in one write, and returns their replies, including error replies.
     pub(crate) async fn run_pipeline(&mut self, commands: &Pipeline) -> Result<Vec<Value>, BackendError> {
+        self.run_blocking(commands, Duration::ZERO).await
+    }
+
+    /// Like [`DedicatedConnection::run_pipeline`], for commands that may block the connection for up to `blocks_for`.
+    pub(crate) async fn run_blocking(
+        &mut self,
+        commands: &Pipeline,
+        blocks_for: Duration,
+    ) -> Result<Vec<Value>, BackendError> {
         self.ensure_open()?;
         let args = commands.cmd_iter().flat_map(Cmd::args_iter);
         let bytes = args.map(|arg| if let Arg::Simple(bytes) = arg { bytes.len() } else { 0 }).sum();
-        let timeout = self.timeout + transfer_time(bytes);
+        let timeout = self.timeout + blocks_for + transfer_time(bytes);
         let reply = self.socket.connection.send_packed_commands(commands, 0, commands.len());
         match self.process.timeout_at(Instant::now() + timeout, reply).await {
             None => Err(BackendError::timed_out(timeout)),
@@ -232,6 +256,11 @@ impl DedicatedConnection {
         if !pool.is_sweeping.swap(true, Ordering::Relaxed) {
             process.spawn(Pool::sweep(Arc::downgrade(&pool)));
         }
+    }
+
+    /// Whether the pool had no connection to reuse.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
     }
 
     /// Whether the connection is known to be broken.

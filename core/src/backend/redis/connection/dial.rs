@@ -6,6 +6,7 @@ use super::primary::Destination;
 use crate::backend::redis::sentinel::{self, Sentinels};
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
+use std::time::Duration;
 
 /// Finds the server behind a URL and connects to it. It remembers the URL's hosts and sentinels between dials.
 pub(crate) struct Route {
@@ -63,6 +64,11 @@ impl Route {
         Some(sentinel::examine(name, self.hosts.connectors(&self.connector, sentinels)).await)
     }
 
+    pub(crate) async fn dial_dedicated_within(&self, limit: Duration) -> Result<Connection, BackendError> {
+        let timed_out = |_| BackendError::not_sent(format!("no connection within {} ms", limit.as_millis()));
+        tokio::time::timeout(limit, Box::pin(self.dial_dedicated())).await.map_err(timed_out)?
+    }
+
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.
     pub(crate) async fn dial_dedicated(&self) -> Result<Connection, BackendError> {
         match &self.address.location {
@@ -80,7 +86,6 @@ mod tests {
     use std::io;
     use std::net::SocketAddr;
     use std::sync::{Arc, OnceLock};
-    use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
     use tokio::time::{Instant, sleep};

@@ -4,7 +4,7 @@ use super::age::Age;
 use super::members::{Identity, Members};
 use super::roster::{self, Roster};
 use crate::backend::checks::Verdict;
-use crate::backend::redis::checks::{self, EVICTS, Protection};
+use crate::backend::redis::checks::{self, EVICTS};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-const GRACE_PERIOD: Duration = Duration::from_secs(2);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const IN_GRACE_PERIOD: &str = "grace period after a restart or failover: previous holders restore their locks first";
 const LACKS_INFO: Risk = Risk::new(
     Check::RestartDetection,
@@ -48,8 +48,6 @@ pub(crate) struct RestartGuard {
     /// The server's index among the client's servers.
     index: usize,
     members: Arc<Members>,
-    /// How many replicas a grant waits for. That uses other connections, which must lead to the same server.
-    confirm_replicas: u32,
     prefix: String,
     restarted_at: AtomicU64,
     grace: Mutex<Grace>,
@@ -71,6 +69,8 @@ enum Grace {
 /// The result of identifying a server on a new connection. It takes effect in [`RestartGuard::on_connected`].
 pub(crate) struct Identification {
     pub run: Option<RunId>,
+    /// It is empty if the server does not identify itself.
+    pub info: Info,
     /// Keeps the client's other URLs off this server. It must live as long as the connection.
     pub reservation: Option<Arc<()>>,
     identity: Option<Identity>,
@@ -90,7 +90,6 @@ impl RestartGuard {
         RestartGuard {
             index,
             members,
-            confirm_replicas: settings.confirm_replicas,
             prefix: settings.prefix.clone(),
             restarted_at: AtomicU64::new(0),
             grace: Mutex::new(Grace::Since(Moment(0))),
@@ -106,6 +105,11 @@ impl RestartGuard {
     /// Marks the server as one that has just replaced another, and may lack the most recent locks.
     pub(crate) fn on_failover(&self) {
         self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
+    }
+
+    /// Lets holders restore the locks that they find missing.
+    pub(crate) fn on_eviction(&self) {
+        self.restarted_at.store(SystemClock.now().0, Ordering::Release);
     }
 
     fn record_restart(&self, reason: BackendError) {
@@ -175,7 +179,6 @@ impl RestartGuard {
     /// Whether the server must be identified before a new connection is used. Otherwise the first request does not wait for that.
     pub(crate) fn must_identify_first(&self) -> bool {
         self.members.guarded
-            || self.confirm_replicas > 0
             || self.members.is_quorum()
             || self.restarted_at().0 != 0
             || self.members.was_identified(self.index)
@@ -241,7 +244,14 @@ impl RestartGuard {
         Ok(Identification {
             run,
             reservation,
-            identity: Some(Identity { run: info.run_id, database: route.address.db, uptime, primary_age, roster }),
+            identity: Some(Identity {
+                run: info.run_id.clone(),
+                database: route.address.db,
+                uptime,
+                primary_age,
+                roster,
+            }),
+            info,
             write_error,
         })
     }
@@ -302,7 +312,7 @@ impl RestartGuard {
             return Err(BackendError::refused(format!("restart_guard needs INFO (ACL permission +info), but {cause}")));
         }
         self.risks.warn(server, LACKS_INFO, cause);
-        Ok(Identification { run: None, reservation: None, identity: None, write_error: None })
+        Ok(Identification { run: None, info: Info::default(), reservation: None, identity: None, write_error: None })
     }
 
     /// Warns about a permanent error that weakens the guard.
@@ -437,9 +447,9 @@ impl RestartGuard {
         self.members.vote(self.index, sent)
     }
 
-    /// The guard protects only a server that it has identified.
-    pub(in crate::backend::redis) fn protection(&self, is_identified: bool) -> Protection {
-        Protection { is_guarded: self.members.guarded && is_identified, confirm_replicas: self.confirm_replicas }
+    /// Whether the server's age limits its votes.
+    pub(crate) fn is_on(&self) -> bool {
+        self.members.guarded
     }
 
     /// Judges the server's roster, and whether the guard keeps the server from granting locks.

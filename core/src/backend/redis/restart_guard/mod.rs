@@ -13,5 +13,5 @@ mod members;
 mod quorum_clock;
 mod roster;
 
-pub(crate) use guard::{Identification, RestartGuard};
+pub(crate) use guard::{GRACE_PERIOD, Identification, RestartGuard};
 pub(crate) use members::{CHANGED_URL, Members, SAME_SERVER};

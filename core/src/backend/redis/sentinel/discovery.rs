@@ -19,10 +19,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A slow answer shortens the pause after it, so that answers are at most this far apart. A longer gap would make the client blind.
+/// A slow answer shortens the pause after it, so that answers are at most this far apart. After a longer gap they would count as unreachable.
 const MAX_ANSWER_GAP: Duration = Duration::from_millis(1250);
 /// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
 const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the sentinels that are asked to vouch for the primary may take.
+const VOUCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
 const OTHER_SENTINELS_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -68,8 +70,7 @@ impl Sentinels {
             let connector = connector.unwrap_or_else(|| Arc::new(url.with_location(location.clone())));
             hosts.set_current(connector.clone());
             if former.as_ref().is_some_and(|former| former.address.location != location) {
-                let mut roster = self.roster.locked();
-                (roster.has_failed_over, roster.replicas, roster.last_count) = (true, 0, 0);
+                self.roster.locked().has_failed_over = true;
                 events::info!(address = %location, "moving to a new primary");
             }
             let result = tokio::select! {
@@ -143,6 +144,23 @@ impl Sentinels {
     pub(crate) fn note_deadline(&self, deadline: Instant, round_trips: u32) {
         if !self.roster.locked().has_connected {
             self.deadlines.add(deadline, round_trips);
+        }
+    }
+
+    /// See [`Roster::known_replicas`].
+    pub(crate) fn known_replicas(&self) -> usize {
+        self.roster.locked().known_replicas()
+    }
+
+    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`Roster::vouches_for`].
+    pub(crate) async fn vouch_for(&self, primary: &Location, silence: Option<Duration>) -> bool {
+        let (signals, asked) = (self.roster.locked().signals.clone(), Instant::now());
+        signals.ask.notify_waiters();
+        loop {
+            let answered = signals.answered.notified();
+            if !self.roster.locked().owes_answer(asked) || timeout_at(asked + VOUCH_TIMEOUT, answered).await.is_err() {
+                return self.roster.locked().vouches_for(primary, asked, silence);
+            }
         }
     }
 
@@ -241,7 +259,7 @@ impl Watch {
         for connector in known {
             if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &connector)) {
                 self.polled.push(connector.clone());
-                self.schedule(Session::new(connector, &self.name), None);
+                self.schedule(Session::new(connector, &self.name), async {});
             }
         }
         let (session, answer, took) = self.queries.next().await?;
@@ -252,24 +270,29 @@ impl Watch {
         if has_answered && self.decision.is_some() {
             roster.confirm();
         }
+        roster.signals.answered.notify_waiters();
         if roster.connectors().any(|connector| Arc::ptr_eq(connector, &session.connector)) {
             let delay = match roster.is_dormant(&session.connector) {
                 true => DORMANT_POLL_INTERVAL,
                 false if has_answered => POLL_INTERVAL.min(MAX_ANSWER_GAP.saturating_sub(took)),
                 false => POLL_INTERVAL,
             };
-            self.schedule(session, Some(delay));
+            let signals = roster.signals.clone();
+            self.schedule(session, async move {
+                tokio::select! {
+                    () = sleep(delay) => {}
+                    () = signals.ask.notified(), if has_answered => {}
+                }
+            });
         } else {
             self.polled.retain(|connector| !Arc::ptr_eq(connector, &session.connector));
         }
         self.decision.as_ref()
     }
 
-    fn schedule(&self, mut session: Session, after: Option<Duration>) {
+    fn schedule(&self, mut session: Session, pause: impl Future<Output = ()> + Send + 'static) {
         self.queries.push(Box::pin(async move {
-            if let Some(delay) = after {
-                sleep(delay).await;
-            }
+            pause.await;
             let (began, answer) = (Instant::now(), session.query().await);
             (session, answer, began.elapsed())
         }));

@@ -103,6 +103,7 @@ mod tests {
                     named_for: None,
                     replicas: None,
                     down_after: None,
+                    contact: Default::default(),
                     id: name,
                     peer_count,
                     peers: None,

@@ -7,15 +7,14 @@
 //! Open connections and learned addresses stay with one deployment, so an [`address_check`](crate::backend::supervisor::address_check) notices when the URL moves
 //! to another.
 
-mod blindness;
 mod deadlines;
 mod discovery;
 mod examine;
+mod reachability;
 mod roster;
 mod session;
 mod tally;
 
-pub(super) use blindness::check_replicas;
 pub(super) use discovery::Sentinels;
 pub(super) use examine::{Examined, examine};
 pub(super) use roster::RESTORE_TIME;

@@ -27,12 +27,24 @@ pub(super) struct Report {
     pub replicas: Option<u32>,
     /// How long the primary may be silent before it counts as down, if it reports that.
     pub down_after: Option<Duration>,
+    pub contact: Contact,
     /// Its own ID, if it reports one.
     pub id: Option<String>,
     /// How many other sentinels it knows, if it reports that.
     pub peer_count: Option<usize>,
     /// The other sentinels that watch the primary, if they were listed this time.
     pub peers: Option<Vec<Peer>>,
+}
+
+/// A sentinel's contact with the primary that it names. The default is that of a sentinel which does not report it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Contact {
+    /// The time since the primary last answered it.
+    pub silence: Duration,
+    /// Its connection to the primary is closed, or it takes the primary to be down.
+    pub is_lost: bool,
+    /// It has begun to replace the primary.
+    pub fails_over: bool,
 }
 
 /// A sentinel, as another one announces it.
@@ -143,7 +155,8 @@ impl Session {
         let replicas = field(&details, "num-slaves").map(|count| count.parse().unwrap_or(1));
         let down_after =
             field(&details, "down-after-milliseconds").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
-        Ok(Report { primary, named_for, replicas, down_after, id: open.id.clone(), peer_count, peers })
+        let contact = if named_for.is_some() { Contact::of(&details) } else { Contact::default() };
+        Ok(Report { primary, named_for, replicas, down_after, contact, id: open.id.clone(), peer_count, peers })
     }
 
     /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.
@@ -188,6 +201,18 @@ impl Session {
 
     fn tcp_location(&self, host: String, port: &str) -> Option<Location> {
         Some(Location::Tcp { host, port: port.parse().ok()?, tls: self.connector.address.uses_tls() })
+    }
+}
+
+impl Contact {
+    fn of(details: &Value) -> Contact {
+        let flags = field(details, "flags").unwrap_or_default();
+        let silence_ms = field(details, "last-ok-ping-reply").and_then(|ms| ms.parse().ok());
+        Contact {
+            silence: Duration::from_millis(silence_ms.unwrap_or_default()),
+            is_lost: flags.contains("disconnected") || flags.contains("s_down"),
+            fails_over: flags.contains("failover_in_progress"),
+        }
     }
 }
 

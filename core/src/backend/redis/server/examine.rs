@@ -61,7 +61,12 @@ impl Inner {
             false => risk_if(true, LACKS_COMMANDS, format!("denied: {}", denied.join(", "))),
         });
         let is_identified = self.run_id.locked().is_some();
-        let protection = self.guard.protection(is_identified);
+        let protection = checks::Protection {
+            // The guard protects only a server that it has identified.
+            is_guarded: self.guard.is_on() && is_identified,
+            confirm_replicas: if self.settings.one_url { self.settings.confirm_replicas } else { Some(0) },
+            has_witnesses: sentinels.is_some() || self.guard.is_cluster(),
+        };
         let persistence = match self.route.address.location {
             Location::Memory(_) => risk_if(true, IN_PROCESS, "the server is inside this process"),
             _ => checks::persistence(&info, &fsync, protection),

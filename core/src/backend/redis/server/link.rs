@@ -4,10 +4,16 @@ use super::state::Inner;
 use crate::backend::checks::Examination;
 use crate::backend::interface::Connection;
 use crate::backend::keys::Keys;
-use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
+use crate::backend::redis::connection::Connector;
 use crate::backend::redis::info::RunId;
 use crate::backend::redis::sentinel::RESTORE_TIME;
-use crate::backend::redis::{link::Link, reply::Reply, restart_guard::RestartGuard, scan::scan, script::Call};
+use crate::backend::redis::{
+    link::{Dedicated, Link},
+    reply::Reply,
+    restart_guard::RestartGuard,
+    scan::scan,
+    script::Call,
+};
 use crate::backend::reply::{Pong, Response, Scanned};
 use crate::backend::request::Repair;
 use crate::backend::setup::Setup;
@@ -103,7 +109,7 @@ impl Link for Server {
         self.0.supervisor.traffic.spawn(|| self.0.supervisor.current().is_none(), || self.deliver(call, retry_for));
     }
 
-    fn dedicated_connection(&self, _key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
+    fn dedicated_connection(&self, _key: &str, fresh: bool, wait: Duration) -> Response<Dedicated> {
         let inner = self.0.start().clone();
         Box::pin(async move { inner.dedicated(fresh, wait).await })
     }

@@ -13,6 +13,8 @@
 mod delivery;
 mod demotion;
 mod examine;
+mod grace;
+mod grace_state;
 mod link;
 mod ordering;
 mod reauth;

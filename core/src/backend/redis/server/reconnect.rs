@@ -4,6 +4,7 @@ use super::state::{Inner, Session};
 use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
 use crate::backend::redis::{
     errors::send_command,
+    info::Info,
     restart_guard::{CHANGED_URL, Identification},
     script::Call,
 };
@@ -11,7 +12,7 @@ use crate::backend::registration;
 use crate::backend::subscriptions::next_generation;
 use crate::backend::supervisor::{Transport, health_check};
 use crate::error::backend::BackendError;
-use crate::net::url::Location;
+use crate::net::{tcp, url::Location};
 use crate::runtime::events;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -25,6 +26,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// The delay between dials after a permanent error such as a wrong password, and between probes of an unresponsive server.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest delay between a holder's dials. It must be back within the grace period of a server that looks new.
+const HOLDER_REDIAL: Duration = Duration::from_millis(150);
+/// The same if nothing listens at the address, so that a dial costs no server anything.
+const HOLDER_REDIAL_IF_REFUSED: Duration = Duration::from_millis(50);
 /// The longest time for which a new connection that has answered waits for the old one to answer too.
 const OLD_CONNECTION_HEAD_START: Duration = Duration::from_millis(50);
 
@@ -54,7 +59,12 @@ impl Transport for &Arc<Inner> {
     /// Redis locks no account, so a refused login needs no long backoff.
     async fn pause(&mut self, error: BackendError, backoff: Duration) {
         self.guard.on_dial_failed(&error);
-        sleep(if error.permanent { PROBE_INTERVAL } else { backoff }).await;
+        let longest = match tcp::is_refused(&error) {
+            _ if !self.settings.one_url || !self.client.holds_leases() => backoff,
+            true => HOLDER_REDIAL_IF_REFUSED,
+            false => HOLDER_REDIAL,
+        };
+        sleep(if error.permanent { PROBE_INTERVAL } else { backoff.min(longest) }).await;
     }
 
     /// Uses this connection and its replacements until one breaks or the link is closed.
@@ -63,7 +73,7 @@ impl Transport for &Arc<Inner> {
             let (Connected { connection, driver, protocol, round_trip }, standing) = connected;
             self.timeouts.set_round_trip(round_trip);
             let mut driver_task = self.process.executor.spawn(driver);
-            let session = Session::new(connection, next_generation(), standing.as_ref());
+            let session = self.new_session(connection, next_generation(), standing.as_ref());
             let serving = self.start_serving(&session, protocol, standing);
             let unresponsive;
             (connected, unresponsive) = tokio::select! {
@@ -220,7 +230,7 @@ impl Inner {
         match &self.route.address.location {
             Location::Tcp { .. } | Location::Unix(_) => {}
             Location::Sentinel { name, .. } => {
-                return self.route.sentinels.count_replicas(&session.connection, &self.route, name).await;
+                return self.route.sentinels.warn_while_unreachable(&self.route, name).await;
             }
             _ => return,
         }
@@ -251,13 +261,27 @@ impl Inner {
         }
     }
 
-    fn on_identified(&self, identification: Identification) {
+    /// Identifies the server beside the first calls, unless it is `known` already, and starts to follow its replicas.
+    async fn identify(&self, session: &Session, known: Option<Info>) -> Option<Info> {
+        let mut info = known;
+        if info.is_none() {
+            let standing = self.guard.identify(&session.connection, &self.route, self.address()).await;
+            info = standing.ok().map(|standing| self.on_identified(standing));
+            self.notify_observer();
+        }
+        session.health.replication.iter().for_each(|replication| replication.start(info.as_ref()));
+        info
+    }
+
+    fn on_identified(&self, mut identification: Identification) -> Info {
+        let info = std::mem::take(&mut identification.info);
         let previous = std::mem::replace(&mut *self.run_id.locked(), identification.run);
         if previous.is_some() && previous != identification.run {
             // The previous server may still be running, with the dedicated connections open.
             self.pool.clear();
         }
         self.guard.on_connected(identification, self.address());
+        info
     }
 
     /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.
@@ -270,21 +294,17 @@ impl Inner {
         // The previous connection may have confirmed a subscription after it was found broken.
         self.subscriptions.connection_lost();
         // Without INFO, only the sentinels reveal that this is another server.
-        if self.route.sentinels.take_failover() && session.run_id.is_none() {
+        if self.route.sentinels.take_failover() && standing.as_ref().is_none_or(|it| it.run.is_none()) {
             self.guard.on_failover();
         }
         let mut tasks = Vec::new();
-        if let Some(standing) = standing {
-            self.on_identified(standing);
-        } else {
-            let (inner, connection) = (self.clone(), session.connection.clone());
-            tasks.push(self.process.executor.spawn(async move {
-                if let Ok(standing) = inner.guard.identify(&connection, &inner.route, inner.address()).await {
-                    inner.on_identified(standing);
-                }
-                inner.notify_observer();
-            }));
-        }
+        let info = standing.map(|standing| self.on_identified(standing));
+        let (inner, current) = (self.clone(), session.clone());
+        tasks.push(self.process.executor.spawn(async move {
+            let (info, stored) =
+                tokio::join!(biased; inner.identify(&current, info), inner.read_plain_record(&current));
+            inner.keep_grace_record(&current, info, stored).await;
+        }));
         let (inner, connection, generation) = (self.clone(), session.connection.clone(), session.generation);
         let mut registering = Box::pin(async move {
             let (connection, registration) = (&connection, &inner.registration);
@@ -297,8 +317,8 @@ impl Inner {
             tasks.push(self.process.executor.spawn(registering));
         }
         self.supervisor.offer(session.clone());
-        let (inner, connection) = (self.clone(), session.connection.clone());
-        tasks.push(self.process.executor.spawn(async move { inner.run_restart_guard(&connection).await }));
+        let (inner, current) = (self.clone(), session.clone());
+        tasks.push(self.process.executor.spawn(async move { inner.run_restart_guard(&current).await }));
         if let Some(cache) = self.route.credentials.clone() {
             let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.executor.spawn(async move { inner.reauthenticate(&connection, &cache).await }));

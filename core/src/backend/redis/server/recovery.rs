@@ -1,6 +1,6 @@
 //! The restart guard's work on a connection: finding out when a restarted server accepts writes, and keeping its roster.
 
-use super::state::Inner;
+use super::state::{Inner, Session};
 use crate::backend::redis::{connection::HANDSHAKE_TIMEOUT, script::Call};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
@@ -11,12 +11,13 @@ const PROBE_DELAY: (Duration, Duration) = (Duration::from_millis(20), Duration::
 
 impl Inner {
     /// Runs for as long as the connection is in use.
-    pub(super) async fn run_restart_guard(&self, connection: &MultiplexedConnection) {
+    pub(super) async fn run_restart_guard(&self, Session { connection, health, .. }: &Session) {
         let grace = async {
             loop {
                 self.guard.wait_for_pending_grace().await;
                 let late = self.await_writes(connection).await;
                 self.guard.on_writable(late);
+                health.grace.on_restart();
             }
         };
         tokio::select! {

@@ -1,13 +1,13 @@
 //! Sends calls on the shared connection and waits for their replies: timeouts, resending, and the fallback from EVALSHA to EVAL.
 
+use super::grace_state::Phase;
 use super::state::{Inner, Session};
-use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::errors::{Outcome, classify, connection_lost};
 use crate::backend::redis::{info, sentinel};
-use crate::backend::redis::{reply::Reply, reply_shape::Shape, script::Call};
+use crate::backend::redis::{link::Dedicated, priority::Priority, reply::Reply, reply_shape::Shape, script::Call};
 use crate::backend::reply::Pong;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::{FIRST_CONNECT_TIMEOUT, REQUEST_ROUND_TRIPS};
+use crate::net::adaptive_timeout::REQUEST_ROUND_TRIPS;
 use crate::runtime::timeout::transfer_time;
 use futures_util::FutureExt;
 use redis::{Pipeline, RedisResult, Value};
@@ -17,6 +17,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 const NO_SCRIPTING: &str = "the server does not run Lua scripts";
+/// The longest time for which an acquire waits for a grace period, with some time to read its record.
+const MAX_GRACE_WAIT: Duration = Duration::from_millis(2500);
 
 impl Inner {
     /// Lets a call that finds no connection wait for the credential provider first, unless the program has set `server_timeout`. A cloud
@@ -30,13 +32,19 @@ impl Inner {
     }
 
     pub(super) async fn run(&self, call: &Call) -> Result<Reply, BackendError> {
+        let (reply, session) = self.send(call).await?;
+        confirm(&session, call, reply).await
+    }
+
+    /// Returns the primary's reply, and the connection on which it came.
+    async fn send(&self, call: &Call) -> Result<(Reply, Session), BackendError> {
         self.await_credentials().await;
         let _permit = if self.is_reachable() {
             Some(self.waiting_calls.admit(&self.supervisor.admission, call).await)
         } else {
             None
         };
-        let started = Instant::now();
+        let mut started = Instant::now();
         let allowance = transfer_time(call.payload_size())
             + self.timeouts.in_flight_allowance(self.supervisor.admission.in_flight());
         let timeout = self.timeouts.for_request(call.new_lease_ttl, call.background);
@@ -44,12 +52,19 @@ impl Inner {
         let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.with_source()));
         // A call that cannot be resent needs a connection that is known to be alive, so a stale one is checked with PING first.
         let mut is_verified = !call.at_most_once;
+        let (mut grace_deadline, mut held_back, mut is_first) = (None, Duration::ZERO, true);
+        let mut grace_end = || {
+            let now = Instant::now();
+            Some(*grace_deadline.get_or_insert(now + call.urgency.max_delay(MAX_GRACE_WAIT, now)))
+                .filter(|end| now < *end)
+        };
         loop {
             let ready = match self.ready() {
                 Some(ready) => ready,
                 None => {
                     // A new lease's TTL runs from before the connection.
-                    for deadline in call.wait_deadline.into_iter().chain(call.new_lease_ttl.map(|ttl| started + ttl)) {
+                    for deadline in call.urgency.deadline.into_iter().chain(call.new_lease_ttl.map(|ttl| started + ttl))
+                    {
                         self.note_deadline(deadline, REQUEST_ROUND_TRIPS);
                     }
                     let ready = self.wait_for_session(started, self.timeouts.connect()).await;
@@ -71,10 +86,35 @@ impl Inner {
                 let refusal = Box::pin(self.refuse_early(&session, deadline)).await;
                 refusal.map_err(|error| BackendError { maybe_applied: sent, ..error })?;
             }
+            let (grace, now) = (&session.health.grace, Instant::now());
+            let (phase, checks_record) = call
+                .new_lease_ttl
+                .map_or((Phase::Over, false), |_| grace.before_acquire(std::mem::take(&mut is_first)));
+            if (phase == Phase::Running || (phase == Phase::Unknown && eval.is_some()))
+                && let Some(end) = grace_end()
+            {
+                Box::pin(grace.wait(self.process, end)).await;
+                let waited = now.elapsed();
+                (started, deadline) = (started + waited, deadline + waited);
+                held_back += if sent { Duration::ZERO } else { waited };
+                continue;
+            }
+            if let Some(replication) = session.health.replication.as_ref().filter(|_| call.needs_replicas) {
+                replication.refresh(now);
+                if call.priority == Priority::Write && replication.may_refuse() {
+                    Box::pin(replication.admit(call.first_key().unwrap_or_default())).await?;
+                    (started, deadline) = (started + now.elapsed(), deadline + now.elapsed());
+                }
+            }
             let replies = session.health.replies();
             let is_ping = !is_verified && session.is_stale(&self.timeouts);
             let command = if is_ping { &redis::cmd("PING") } else { eval.as_ref().unwrap_or(call.by_hash()) };
-            match self.exchange(&mut session, command, timeout, deadline).await {
+            let reply = if checks_record {
+                Box::pin(self.exchange_and_check_record(&mut session, command, timeout, deadline)).await
+            } else {
+                self.exchange(&mut session, command, timeout, deadline).await
+            };
+            match reply {
                 None => {
                     self.note_timeout(&session, started, replies);
                     let error = self.timeouts.no_reply_error(timeout + allowance);
@@ -99,14 +139,15 @@ impl Inner {
                         if self.doubts_server(call) {
                             Box::pin(self.refuse_late(Instant::now() + timeout)).await?;
                         }
-                        let reply = Reply { value, resent: sent, run_id: session.run_id };
-                        if let Some(replicas) = self.route.sentinels.replicas_to_check()
-                            && call.granted_key().is_some()
-                            && reply.is_grant()
+                        let reply = Reply { value, resent: sent, held_back };
+                        if call.new_lease_ttl.is_some()
+                            && reply.is_success()
+                            && session.health.grace.is_pending()
+                            && let Some(end) = grace_end()
                         {
-                            Box::pin(sentinel::check_replicas(&session.connection, replicas, timeout)).await?;
+                            Box::pin(session.health.grace.wait(self.process, end)).await;
                         }
-                        return Ok(reply);
+                        return Ok((reply, session));
                     }
                     Outcome::NoScript(_) if eval.is_some() => return Err(BackendError::outcome_unknown(NO_SCRIPTING)),
                     Outcome::NoScript(lacks_evalsha) => {
@@ -154,12 +195,25 @@ impl Inner {
                 if self.doubts_server(call) {
                     Box::pin(self.refuse_late(Instant::now() + timeout)).await?;
                 }
-                Ok(Reply { value, resent: false, run_id: session.run_id })
+                confirm(&session, call, Reply::new(value)).await
             }
             Outcome::Failed(error) => Err(error),
             Outcome::NoScript(_) => Err(BackendError::outcome_unknown(NO_SCRIPTING)),
             Outcome::Disconnected => Err(connection_lost()),
         }
+    }
+
+    /// Like [`Inner::exchange`], and finds out in the same round trip whether the server has evicted keys that were in use.
+    async fn exchange_and_check_record(
+        &self,
+        session: &mut Session,
+        command: &redis::Cmd,
+        timeout: Duration,
+        deadline: Instant,
+    ) -> Option<RedisResult<Value>> {
+        let same_session = session.clone();
+        let check = self.process.timeout_at(deadline, self.has_lost_record(&same_session));
+        tokio::join!(biased; self.exchange(session, command, timeout, deadline), check).0
     }
 
     /// Sends a command, and returns `None` if no reply arrives by `deadline`. Replies arrive in order, so the deadline is extended while
@@ -201,16 +255,13 @@ impl Inner {
         }
     }
 
-    pub(super) async fn dedicated(&self, fresh: bool, wait: Duration) -> Result<DedicatedConnection, BackendError> {
+    pub(super) async fn dedicated(&self, fresh: bool, wait: Duration) -> Result<Dedicated, BackendError> {
         self.await_credentials().await;
         // Fail early if the shared connection shows that the server is unreachable.
-        self.wait_for_session(Instant::now(), self.timeouts.connect()).await?;
-        let timeout = self.timeouts.connect().max(FIRST_CONNECT_TIMEOUT);
-        let dial = async {
-            let timed_out = |_| BackendError::not_sent(format!("no connection within {} ms", timeout.as_millis()));
-            tokio::time::timeout(timeout, self.route.dial_dedicated()).await.map_err(timed_out)?
-        };
-        self.pool.take(self.process, &self.timeouts, wait, fresh, dial).await
+        let session = self.wait_for_session(Instant::now(), self.timeouts.connect()).await?;
+        let dial = self.route.dial_dedicated_within(self.timeouts.for_dedicated_connection());
+        let connection = self.pool.take(self.process, &self.timeouts, wait, fresh, dial).await?;
+        Ok((connection, session.health.replication.clone()))
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {
@@ -247,4 +298,16 @@ impl Inner {
             }
         }
     }
+}
+
+/// Returns the primary's reply once the replicas have what `call` has written.
+async fn confirm(session: &Session, call: &Call, reply: Reply) -> Result<Reply, BackendError> {
+    if let Some(replication) = session.health.replication.as_ref().filter(|_| call.needs_replicas)
+        && reply.is_success()
+        && replication.is_needed()
+    {
+        let done = if call.priority == Priority::Write { "written" } else { "granted" };
+        Box::pin(replication.confirm(call.first_key().unwrap_or_default(), call.urgency, done)).await?;
+    }
+    Ok(reply)
 }

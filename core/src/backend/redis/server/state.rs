@@ -1,6 +1,6 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
-use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
+use super::{demotion::Demotion, grace_state::Grace, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
 use crate::backend::interface::Observer;
 use crate::backend::redis::connection::primary::ServerId;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
@@ -9,6 +9,7 @@ use crate::backend::redis::{
     connection::Connector,
     errors::Outcome,
     info::RunId,
+    replication::Replication,
     restart_guard::{Identification, RestartGuard},
 };
 use crate::backend::registration::Registration;
@@ -18,8 +19,8 @@ use crate::backend::supervisor::address_check::{AddressCheck, Policy};
 use crate::backend::supervisor::{Supervisor, admission::Admission};
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::{AdaptiveTimeout, MAX_SLOW_REPLY, REQUEST_ROUND_TRIPS};
-use crate::net::credentials::REFRESH_EVERY;
 use crate::net::url::Location;
+use crate::options::ClientSettings;
 use crate::runtime::backoff::Backoff;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::{Process, events};
@@ -39,7 +40,8 @@ pub(super) struct Inner {
     pub supervisor: Supervisor<Session>,
     /// The client's notification channel.
     pub channel: String,
-    pub route: Route,
+    pub settings: Arc<ClientSettings>,
+    pub route: Arc<Route>,
     pub timeouts: Arc<AdaptiveTimeout>,
     pub guard: RestartGuard,
     /// The server runs scripts, but only with EVAL.
@@ -66,7 +68,6 @@ pub(super) struct Inner {
 pub(super) struct Session {
     pub connection: MultiplexedConnection,
     pub generation: u64,
-    pub run_id: Option<RunId>,
     opened: Instant,
     pub health: Arc<Health>,
 }
@@ -85,6 +86,9 @@ pub(super) struct Health {
     abandoned: AtomicBool,
     pub abandon: Notify,
     _reservation: Option<Arc<()>>,
+    pub grace: Grace,
+    /// `None` if the client never waits for replicas.
+    pub replication: Option<Arc<Replication>>,
 }
 
 impl Health {
@@ -99,17 +103,6 @@ impl Health {
 }
 
 impl Session {
-    pub(super) fn new(
-        connection: MultiplexedConnection,
-        generation: u64,
-        identity: Option<&Identification>,
-    ) -> Session {
-        let (run_id, _reservation) = identity.map(|it| (it.run, it.reservation.clone())).unwrap_or_default();
-        let health =
-            Arc::new(Health { last_reply: AtomicU64::new(SystemClock.now().0), _reservation, ..Health::default() });
-        Session { connection, generation, run_id, opened: Instant::now(), health }
-    }
-
     pub(super) fn is_unresponsive(&self) -> bool {
         self.health.consecutive_timeouts.load(Ordering::Relaxed) >= UNRESPONSIVE_AFTER
     }
@@ -139,13 +132,13 @@ impl Inner {
     pub(super) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> Inner {
         let demotion = Arc::new(Demotion::new(&setup.settings.prefix));
         connector.on_message = demotion.intercept(connector.on_message);
-        // Dedicated connections are not re-authenticated, so they must not outlive a token.
-        let max_age = connector.credentials.as_ref().map(|_| REFRESH_EVERY);
+        let pool = Arc::new(Pool::for_transactions(demotion.noticed.clone(), &connector));
         Inner {
             supervisor: Supervisor::new(&connector, Admission::new(MAX_IN_FLIGHT), BACKOFF),
             channel: setup.channel.clone(),
             process: connector.process,
-            route: Route::new(connector),
+            settings: setup.settings.clone(),
+            route: Arc::new(Route::new(connector)),
             timeouts: Arc::new(AdaptiveTimeout::new(&setup.settings)),
             guard,
             lacks_evalsha: AtomicBool::new(false),
@@ -158,9 +151,30 @@ impl Inner {
             waiting_calls: WaitingCalls::default(),
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),
-            pool: Arc::new(Pool::new(demotion.noticed.clone(), max_age)),
+            pool,
             client: setup.observer.clone(),
         }
+    }
+
+    pub(super) fn new_session(
+        &self,
+        connection: MultiplexedConnection,
+        generation: u64,
+        identity: Option<&Identification>,
+    ) -> Session {
+        let health = Health {
+            last_reply: AtomicU64::new(SystemClock.now().0),
+            _reservation: identity.and_then(|it| it.reservation.clone()),
+            replication: Replication::new(
+                &connection,
+                &self.route,
+                &self.timeouts,
+                &self.settings,
+                &self.demotion.noticed,
+            ),
+            ..Health::default()
+        };
+        Session { connection, generation, opened: Instant::now(), health: Arc::new(health) }
     }
 
     pub(super) fn address(&self) -> &str {

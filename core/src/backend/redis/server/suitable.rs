@@ -40,8 +40,10 @@ impl Inner {
         loop {
             self.guard.suitability.until_evicting().await;
             sleep(EVICTION_INTERVAL.max(INTERVAL_PER_LEASE * self.client.lease_count())).await;
+            // A lost record makes the holders check too, once they may restore their locks.
             if self.client.lease_count() > 0
                 && let Some(count) = info::evicted_keys(&session.connection).await
+                && !self.has_lost_record(session).await
                 && count != std::mem::replace(&mut last_count, count)
             {
                 self.client.server_changed();

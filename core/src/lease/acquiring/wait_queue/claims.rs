@@ -11,7 +11,11 @@
 use super::entry::{QueueEntry, Request, State};
 use super::queued_acquire::{Claim, QueuedAcquire, Reply};
 use crate::backend::interface::{Backend, using};
-use crate::backend::{mode::Mode, reply::Ownership, request::Grant};
+use crate::backend::{
+    mode::Mode,
+    reply::Ownership,
+    request::{Grant, Urgency},
+};
 use crate::lease::acquiring::round::warn_of_clock_skew;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::clock::Moment;
@@ -128,7 +132,8 @@ impl QueuedAcquire<'_> {
 
     fn send_claim(&mut self, server: usize, fence: u64) {
         let as_acquire = self.claim_is_guarded().then_some(self.settings.ttl);
-        let response = self.client.backends[server].claim(self.grant(fence), self.server_ttl, as_acquire);
+        let urgency = Urgency::of_grant(self.settings.ttl.min(self.server_ttl), self.wait_deadline);
+        let response = self.client.backends[server].claim(self.grant(fence), self.server_ttl, as_acquire, urgency);
         self.send(server, Request::Claim, response.map_ok(move |ownership| Reply::Claim(fence, ownership)));
     }
 

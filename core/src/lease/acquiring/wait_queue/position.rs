@@ -120,11 +120,11 @@ impl QueuedAcquire<'_> {
                 entry.inquired &= request != Request::Yield || matches!(reply, AcquireReply::Busy(_));
                 match reply {
                     // A single server grants the full TTL, and no other server has to confirm it.
-                    AcquireReply::Granted { fence } if self.client.backends.len() == 1 => {
+                    AcquireReply::Granted { fence, held_back } if self.client.backends.len() == 1 => {
                         entry.state = State::Claimed(fence);
-                        self.start_claim(fence, self.entries[server].sent_at);
+                        self.start_claim(fence, self.entries[server].sent_at + held_back);
                     }
-                    AcquireReply::Granted { fence } => self.on_granted(server, fence),
+                    AcquireReply::Granted { fence, .. } => self.on_granted(server, fence),
                     AcquireReply::Busy(busy) => {
                         // A backend may queue a follower without a request.
                         let is_timed = request != Request::Yield && busy.upkeep != Upkeep::Unwatched;

@@ -1,0 +1,220 @@
+//! Decides how many replicas a write waits for, and when one is given up. It uses no I/O and no clock.
+
+use crate::backend::redis::replica_list::{MAX_LAG_S, ReplicaList};
+use crate::runtime::backoff::Backoff;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A prompt replica confirms within this time. It is also the timeout of one WAIT.
+pub(super) const PROMPT: Duration = Duration::from_millis(50);
+/// How long a replica must be silent before it is given up.
+pub(super) const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// A replica that is not prompt this many times in a row is too far away to wait for.
+const MAX_SLOW_BATCHES: u32 = 5;
+/// How old the list of replicas may be at a write.
+const LIST_LIFETIME: Duration = Duration::from_secs(1);
+/// The same if only the list shows that a replica is gone, because no WAIT is sent for it.
+const UNAWAITED_LIST_LIFETIME: Duration = Duration::from_millis(100);
+/// The pause between two tries of a replica that is not awaited. It grows while WAIT fails.
+const TRIAL_BACKOFF: Backoff = Backoff::from_millis(1000, 60_000);
+
+pub(super) struct Policy {
+    /// How many replicas must confirm each write.
+    pub awaited: usize,
+    /// How many must keep reporting to the primary. That includes those that are too slow to wait for.
+    expected: usize,
+    /// `confirm_replicas` has set `awaited`.
+    pub is_fixed: bool,
+    list: ReplicaList,
+    listed_at: Option<Instant>,
+    /// The addresses of the expected replicas.
+    addresses: BTreeSet<String>,
+    /// Since when a confirmation is overdue.
+    pub overdue_since: Option<Instant>,
+    slow_batches: u32,
+    next_trial: Option<Instant>,
+    trial_backoff: Backoff,
+}
+
+impl Policy {
+    pub(super) fn new(confirm_replicas: Option<u32>) -> Policy {
+        Policy {
+            awaited: confirm_replicas.unwrap_or_default() as usize,
+            expected: 0,
+            is_fixed: confirm_replicas.is_some(),
+            list: ReplicaList::default(),
+            listed_at: None,
+            addresses: BTreeSet::new(),
+            overdue_since: None,
+            slow_batches: 0,
+            next_trial: None,
+            trial_backoff: TRIAL_BACKOFF,
+        }
+    }
+
+    /// Records the primary's replicas. `known` is how many it should have according to the sentinels.
+    pub(super) fn record_list(&mut self, list: ReplicaList, known: impl FnOnce() -> usize, now: Instant) {
+        if !self.is_fixed {
+            if self.listed_at.is_none() {
+                self.expected = list.online.len().max(known());
+                self.awaited = list.reporting().filter(|replica| replica.offset > 0 || list.offset == 0).count();
+            }
+            self.expected = self.expected.max(list.reporting().count());
+            self.addresses.extend(list.online.iter().map(|replica| replica.address.clone()));
+        }
+        (self.list, self.listed_at) = (list, Some(now));
+    }
+
+    pub(super) fn has_list(&self) -> bool {
+        self.listed_at.is_some()
+    }
+
+    pub(super) fn needs_list(&self, now: Instant) -> bool {
+        let lifetime = if self.expected > self.awaited { UNAWAITED_LIST_LIFETIME } else { LIST_LIFETIME };
+        !self.is_fixed && self.listed_at.is_none_or(|at| now > at + lifetime)
+    }
+
+    fn lacks_reports(&self) -> bool {
+        self.list.reporting().count() < self.expected
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.overdue_since.is_some() || self.lacks_reports()
+    }
+
+    /// Whether a write needs more than the primary's reply.
+    pub(super) fn needs_batch(&self) -> bool {
+        self.awaited > 0 || self.is_overdue()
+    }
+
+    /// How many replicas to send WAIT for, or `None` if it could only time out.
+    pub(super) fn replicas_to_wait_for(&self) -> Option<usize> {
+        (self.awaited > 0 && (self.is_fixed || self.list.online.len() >= self.expected)).then_some(self.awaited)
+    }
+
+    /// Whether a batch that this many replicas have confirmed is complete.
+    pub(super) fn is_satisfied(&self, confirmed: usize) -> bool {
+        confirmed >= self.awaited && (confirmed >= self.expected || !self.lacks_reports())
+    }
+
+    /// Records a complete batch. Returns whether that has given up a slow replica.
+    pub(super) fn record_success(&mut self, was_prompt: bool) -> bool {
+        self.overdue_since = None;
+        self.slow_batches = if was_prompt || self.is_fixed || self.awaited == 0 { 0 } else { self.slow_batches + 1 };
+        let gives_up = self.slow_batches >= MAX_SLOW_BATCHES;
+        if gives_up {
+            (self.awaited, self.slow_batches) = (self.awaited - 1, 0);
+        }
+        gives_up
+    }
+
+    /// For how long the primary may have been cut off, or `None` if the missing replicas have closed their connections. Whoever has heard
+    /// from the primary within this time can vouch for it.
+    pub(super) fn silence(&self, now: Instant) -> Option<Duration> {
+        let lags = self.list.online.iter().filter(|replica| replica.lag_s > MAX_LAG_S);
+        let by_lag = lags.map(|replica| Duration::from_secs(replica.lag_s - MAX_LAG_S)).min();
+        by_lag.or_else(|| self.overdue_since.filter(|_| !self.lacks_reports()).map(|since| now - since))
+    }
+
+    /// Whether the missing replicas have had their time.
+    pub(super) fn may_give_up(&self, now: Instant) -> bool {
+        self.lacks_reports() || self.overdue_since.is_some_and(|since| now >= since + MAX_SILENCE)
+    }
+
+    /// Goes on without the replicas that have stopped reporting, or else without all but the `confirmed` ones. Returns whether fewer are
+    /// awaited now.
+    pub(super) fn give_up(&mut self, confirmed: usize) -> bool {
+        let (before, reporting) = (self.awaited, self.list.reporting().count());
+        self.awaited = before.min(if self.lacks_reports() { reporting } else { confirmed });
+        (self.expected, self.overdue_since, self.slow_batches) = (reporting, None, 0);
+        self.addresses = self.list.reporting().map(|replica| replica.address.clone()).collect();
+        self.awaited < before
+    }
+
+    /// Relies on the replicas' reports alone, because WAIT does not work.
+    pub(super) fn stop_waiting(&mut self, now: Instant) {
+        self.awaited = 0;
+        self.end_trial(None, now);
+    }
+
+    /// Returns how many replicas to try a WAIT for in the background, if one reports that is not awaited.
+    pub(super) fn start_trial(&mut self, now: Instant) -> Option<usize> {
+        let is_due = self.next_trial.is_none_or(|at| now >= at) && self.list.reporting().count() > self.awaited;
+        (is_due && !self.is_fixed).then(|| {
+            self.next_trial = Some(now + TRIAL_BACKOFF.longest);
+            self.list.reporting().count()
+        })
+    }
+
+    /// Records how many replicas have confirmed a trial promptly, or `None` if WAIT has failed. Returns whether more are awaited now.
+    pub(super) fn end_trial(&mut self, confirmed: Option<usize>, now: Instant) -> bool {
+        if confirmed.is_some() {
+            self.trial_backoff.reset();
+        }
+        self.next_trial = Some(now + self.trial_backoff.next());
+        let before = self.awaited;
+        self.awaited = before.max(confirmed.unwrap_or_default().min(self.expected));
+        self.awaited > before
+    }
+
+    /// Names the expected replicas that have not acknowledged `offset`.
+    pub(super) fn describe_missing(&self, offset: u64) -> String {
+        let is_missing = |address: &&String| self.list.reached(offset).all(|replica| replica.address != **address);
+        let missing: Vec<_> = self.addresses.iter().filter(is_missing).map(String::as_str).collect();
+        if missing.is_empty() { "a replica".to_owned() } else { format!("replica {}", missing.join(", ")) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::redis::replica_list::Replica;
+
+    /// Each replica has an offset and a lag.
+    fn list(replicas: &[(u64, u64)]) -> ReplicaList {
+        let replica = |(n, &(offset, lag_s)): (usize, _)| Replica { address: format!("r{n}"), offset, lag_s };
+        ReplicaList { online: replicas.iter().enumerate().map(replica).collect(), offset: 9 }
+    }
+
+    fn listed(replicas: &[(u64, u64)], known: usize) -> Policy {
+        let mut policy = Policy::new(None);
+        policy.record_list(list(replicas), || known, Instant::now());
+        policy
+    }
+
+    #[test]
+    fn a_new_client_awaits_the_replicas_that_report_and_have_loaded_their_copy() {
+        for (replicas, known, awaited, is_overdue) in [
+            (&[][..], 0, 0, false),
+            (&[], 1, 0, true),
+            (&[(9, 0), (5, 2)], 1, 2, false),
+            (&[(9, 0), (5, 3)], 0, 1, true),
+            (&[(0, 0)], 1, 0, false),
+        ] {
+            let policy = listed(replicas, known);
+            assert_eq!((policy.awaited, policy.is_overdue()), (awaited, is_overdue), "{replicas:?}");
+        }
+    }
+
+    #[test]
+    fn one_of_two_replicas_is_not_enough_until_the_other_is_given_up() {
+        let (mut policy, now) = (listed(&[(9, 0), (9, 0)], 0), Instant::now());
+        policy.overdue_since = Some(now);
+        assert!(!policy.is_satisfied(1) && !policy.may_give_up(now) && policy.may_give_up(now + MAX_SILENCE));
+        policy.record_list(list(&[(9, 0)]), || 0, now);
+        assert_eq!((policy.may_give_up(now), policy.silence(now)), (true, None));
+        assert_eq!(policy.describe_missing(9), "replica r1");
+        assert!(policy.give_up(0) && !policy.is_satisfied(0) && policy.is_satisfied(1));
+    }
+
+    #[test]
+    fn a_slow_replica_must_still_report() {
+        let mut policy = listed(&[(9, 0)], 0);
+        let given_up = [false, false, false, false, true, false, false, false, false, false]
+            .map(|was_prompt| policy.record_success(was_prompt));
+        assert_eq!((given_up.iter().position(|it| *it), policy.needs_batch()), (Some(9), false));
+        policy.record_list(list(&[(9, 5)]), || 0, Instant::now());
+        assert_eq!((policy.is_satisfied(0), policy.silence(Instant::now())), (false, Some(Duration::from_secs(3))));
+    }
+}
