@@ -19,7 +19,7 @@ fn a_client_without_sentinels_warns_once_and_keeps_working() {
         takes(6_500..=11_500, until(|| warned(UNREACHABLE) == 1)).await;
         advance(secs(300)).await;
         lease.confirm().await.unwrap();
-        release(&takes(4..=4, client.lock("b").acquire()).await.unwrap()).await;
+        release(&takes(4..=6, client.lock("b").acquire()).await.unwrap()).await;
         assert_eq!(warned(UNREACHABLE), 1);
         assert_eq!(quorlock::bridge::ping(&client, secs(1)).await.unwrap()[0].1.len(), 1);
     });
@@ -36,7 +36,7 @@ fn a_client_without_sentinels_is_no_second_holder_after_a_failover() {
             server(0).fail_over_and_keep_running();
             let error = assert_fails(Unavailable, blind.lock("b").try_acquire().await);
             assert!(
-                error.to_string().contains("the sentinels are unreachable and the primary has lost a replica"),
+                error.to_string().contains("replica n1:6379 is not responding, and the primary may be cut off"),
                 "{error}"
             );
             let second = rival.lock("a").acquire().await.unwrap();
@@ -75,9 +75,7 @@ fn a_lost_replica_stops_no_client_that_has_its_sentinels() {
     case(Sentinels, async || {
         let (client, lease) = holder().await;
         server(1).stop(FOREVER);
-        release(&takes(2..=2, client.lock("b").acquire()).await.unwrap()).await;
-        // Two counts must lack it.
-        advance(secs(10)).await;
+        release(&takes(52..=60, client.lock("b").acquire()).await.unwrap()).await;
         cut_off_sentinels(&client, FOREVER);
         advance(secs(60)).await;
         lease.confirm().await.unwrap();

@@ -106,7 +106,7 @@ fn validity_counts_from_the_successful_attempt() {
 #[test]
 fn a_handoff_that_two_cluster_nodes_announce_is_claimed_once() {
     case(Cluster, async || {
-        let (holder, waiter) = (client().await, client().await);
+        let (holder, waiter) = (client().await, client_with(|it| it.confirm_replicas(0)).await);
         let held = (holder.lock("a").acquire().await.unwrap(), holder.lock("b").acquire().await.unwrap());
         let (next, _other) = (waiter.spawn(waiter.lock("a").acquire()), waiter.spawn(waiter.lock("b").acquire()));
         advance(ms(100)).await;

@@ -37,13 +37,13 @@ fn an_idle_client_leaves_a_node_that_is_cut_off_before_its_next_call() {
         Cluster.cut_off(0);
         server(0).fail_over();
         advance(ms(7_100)).await;
-        takes(2..=6, try_until_granted(&client)).await;
+        takes(2..=12, try_until_granted(&client)).await;
     });
 }
 
 #[test]
 fn the_first_call_of_a_new_client_works_without_a_grace_period() {
-    for (one_way, bounds) in [(1, 45..=60), (20, 650..=720), (50, 1_400..=1_600)] {
+    for (one_way, bounds) in [(1, 55..=70), (20, 820..=940), (50, 1_900..=2_150)] {
         case(Cluster, async || {
             Cluster.cut_off(0);
             server(0).fail_over();

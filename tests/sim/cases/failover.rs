@@ -44,7 +44,7 @@ fn a_release_that_a_failover_undoes_is_repeated_after_the_grace_period() {
 fn a_holder_leaves_an_old_primary_that_keeps_running() {
     for (servers, bounds) in [(Sentinels, 950..=1_020), (DnsName, 15_350..=20_450)] {
         case(servers, async || {
-            let client = client().await;
+            let client = client_with(|it| it.confirm_replicas(0)).await;
             server(0).stall_copies(secs(1));
             let lease = client.lock("a").acquire().await.unwrap();
             server(0).fail_over_and_keep_running();

@@ -42,9 +42,9 @@ async fn holder_after_failover() -> (Process, Lease) {
     holder
 }
 
-/// The clients start 250 ms apart, so that the cut meets their queries and their counts of the replicas at every phase.
+/// The clients start 250 ms apart, so that the cut meets their queries at every phase.
 #[test]
-fn a_client_that_is_cut_off_with_the_primary_gets_no_lock_after_three_seconds() {
+fn a_client_that_is_cut_off_with_the_primary_gets_no_lock() {
     for url in [ALL_HOSTS, ONE_HOST] {
         case(Sentinels, async || {
             let (start, mut clients) = (Stopwatch::start(), Vec::new());
@@ -57,7 +57,7 @@ fn a_client_that_is_cut_off_with_the_primary_gets_no_lock_after_three_seconds() 
             for client in &clients {
                 [1, 3, 4].into_iter().for_each(|far| client.partition_from(server(far), FOREVER));
             }
-            for time in [15_000, 30_000, 90_000] {
+            for time in [12_000, 30_000, 90_000] {
                 start.advance_to(time).await;
                 let attempts = clients.iter().enumerate().map(|(n, it)| acquire(it, &format!("{n}/{time}"), NO_WAIT));
                 for attempt in attempts.collect::<Vec<_>>() {
@@ -68,9 +68,9 @@ fn a_client_that_is_cut_off_with_the_primary_gets_no_lock_after_three_seconds() 
     }
 }
 
-/// The replica's connection is reset, so it leaves the count before the client can know that it is blind.
+/// The replica's connection is reset, so it is gone before the client can know that the sentinels are unreachable.
 #[test]
-fn one_low_count_of_the_replicas_does_not_end_their_check() {
+fn a_replica_that_leaves_together_with_the_sentinels_is_not_given_up() {
     case(Sentinels, async || {
         let client = running_client(ALL_HOSTS).await;
         advance(ms(4_900)).await;
@@ -82,7 +82,7 @@ fn one_low_count_of_the_replicas_does_not_end_their_check() {
 }
 
 #[test]
-fn slow_sentinels_do_not_make_a_client_blind() {
+fn slow_sentinels_still_vouch_for_the_primary() {
     for one_way in [350, 600] {
         case(Sentinels, async || {
             let client = running_client(ALL_HOSTS).await;
@@ -140,8 +140,8 @@ fn a_new_client_passes_over_a_stale_sentinels_primary_that_is_down_or_frozen() {
 fn one_more_sentinel_of_three_ends_the_wait_of_a_new_client() {
     case(Sentinels, async || {
         server(4).freeze(FOREVER);
-        drop(takes(15..=20, acquire(&unconnected_client_of(ONE_HOST, |it| it), "a", NO_WAIT)).await.unwrap());
-        drop(takes(12..=16, acquire(&unconnected_client_of(ALL_HOSTS, |it| it), "b", NO_WAIT)).await.unwrap());
+        drop(takes(18..=23, acquire(&unconnected_client_of(ONE_HOST, |it| it), "a", NO_WAIT)).await.unwrap());
+        drop(takes(15..=19, acquire(&unconnected_client_of(ALL_HOSTS, |it| it), "b", NO_WAIT)).await.unwrap());
     });
 }
 
@@ -149,10 +149,10 @@ fn one_more_sentinel_of_three_ends_the_wait_of_a_new_client() {
 fn unreachable_announced_sentinels_delay_only_the_first_connection_by_250_ms() {
     case(Sentinels, async || {
         let client = client_behind_nat(|it| it);
-        drop(takes(262..=268, acquire(&client, "a", NO_WAIT)).await.unwrap());
+        drop(takes(265..=271, acquire(&client, "a", NO_WAIT)).await.unwrap());
         advance(secs(5)).await;
         client.disconnect();
-        drop(takes(2..=20, acquire(&client, "b", NO_WAIT)).await.unwrap());
+        drop(takes(2..=23, acquire(&client, "b", NO_WAIT)).await.unwrap());
     });
 }
 
@@ -173,10 +173,10 @@ fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_ttl() {
     for ttl in [100, 250, 400] {
         case(Sentinels, async || {
             let options = |it: ClientBuilder| it.ttl(ms(ttl));
-            drop(takes(ttl / 2..=ttl / 2 + 10, acquire(&client_behind_nat(options), "a", NO_WAIT)).await.unwrap());
+            drop(takes(ttl / 2..=ttl / 2 + 20, acquire(&client_behind_nat(options), "a", NO_WAIT)).await.unwrap());
             let client = client_behind_nat(options);
             let both = client.lock_all(["{b}1", "{b}2"], LockOptions::default()).unwrap().wait(NO_WAIT);
-            drop(takes(ttl / 2..=ttl / 2 + 14, client.spawn(both.acquire())).await.unwrap());
+            drop(takes(ttl / 2..=ttl / 2 + 24, client.spawn(both.acquire())).await.unwrap());
         });
     }
 }

@@ -35,6 +35,8 @@ pub struct Node {
     pub replicated: Option<u64>,
     /// Replication is stalled until this time.
     pub lags_until: Us,
+    /// How much longer than a message each write takes to its replica.
+    pub replica_delay: Us,
     /// Since when its replica has not reported, during a partition.
     pub cut_off_since: Option<Us>,
     /// The same is due to the replica, so that the sentinels and the other nodes still reach this server.
@@ -78,6 +80,7 @@ impl Node {
                 saved,
                 replicated,
                 lags_until,
+                replica_delay: 0,
                 cut_off_since: None,
                 has_frozen_replica: false,
                 last_sent,
@@ -222,9 +225,9 @@ impl World {
         if !self.has_replicas() {
             return;
         }
-        let Node { ref engine, started, promoted, lags_until, .. } = self.nodes[node];
+        let Node { ref engine, started, promoted, lags_until, replica_delay, .. } = self.nodes[node];
         let (keys, writes) = (engine.keyspace.keys.clone(), engine.keyspace.writes);
-        after(self.plan.latency.max(lags_until - now()), move |world| {
+        after((self.plan.latency + replica_delay).max(lags_until - now()), move |world| {
             let [primary, replica] = world.nodes.get_disjoint_mut([node, node ^ 1]).expect("two");
             let same = (primary.started, primary.promoted) == (started, promoted) && world.primaries.contains(&node);
             if same

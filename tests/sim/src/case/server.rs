@@ -1,12 +1,12 @@
 //! The servers of a case: their faults, their keys, and what they have received.
 
 use super::time::{Millis, from_now, micros, millis};
-use crate::clock::{MS, duration};
+use crate::clock::{MS, duration, now};
 use crate::faults::Kind;
 use crate::history::Event;
 use crate::names::Route;
 use crate::servers::Node;
-use crate::world::with;
+use crate::world::{after, with};
 use quorlock::memory_parts::Reply;
 use std::time::Duration;
 
@@ -73,6 +73,31 @@ impl Server {
     /// Keeps the writes of the next `time` from the replica and from the snapshot.
     pub fn stall_copies(self, time: Duration) {
         self.node(|node| node.stall_copies(from_now(time)));
+    }
+
+    /// Stops this primary's replica, as SIGSTOP does.
+    pub fn freeze_replica(self, time: Duration) {
+        self.stall_copies(time);
+        self.node(|node| (node.cut_off_since, node.has_frozen_replica) = (Some(now()), true));
+        after(micros(time), move |world| world.nodes[self.0].cut_off_since = None);
+    }
+
+    /// Makes each write take this much longer to this primary's replica.
+    pub fn delay_replica(self, by: Duration) {
+        self.node(|node| node.replica_delay = micros(by));
+    }
+
+    /// Cuts this primary off from its replica and the other nodes of its cluster. It has not noticed that yet.
+    pub fn cut_off(self) {
+        self.stall_copies(super::FOREVER);
+        self.node(|node| node.cut_off_since = Some(now()));
+    }
+
+    /// Promotes this primary's replica, as SENTINEL FAILOVER does before the other sentinels learn of it.
+    pub fn begin_planned_failover(self) {
+        with(|world| {
+            (world.nodes[self.0 ^ 1].engine.keyspace.read_only, world.sentinels.failover_of) = (false, Some(self.0));
+        });
     }
 
     /// Restarts the server immediately from its snapshot, which it takes every second.

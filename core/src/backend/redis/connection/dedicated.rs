@@ -48,6 +48,7 @@ struct Socket {
     driver_task: Task<()>,
     opened: Instant,
     generation: u64,
+    is_used: bool,
 }
 
 /// A connection for one caller. Dropping it closes it, which also ends its WATCH. Return it to the pool to have it reused.
@@ -56,7 +57,6 @@ pub(crate) struct DedicatedConnection {
     pool: Arc<Pool>,
     process: &'static Process,
     timeout: Duration,
-    is_new: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -127,12 +127,16 @@ impl Pool {
         let open = async {
             let (connection, driver) = dial.await?;
             let driver_task = process.executor.spawn(driver);
-            Ok::<_, BackendError>(Socket { connection, driver_task, opened: Instant::now(), generation })
+            Ok::<_, BackendError>(Socket {
+                connection,
+                driver_task,
+                opened: Instant::now(),
+                generation,
+                is_used: false,
+            })
         };
         let timeout = timeouts.request();
-        let is_new = reusable.is_none();
-        let wrap =
-            |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, is_new, _permit: permit };
+        let wrap = |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, _permit: permit };
         let mut opened = match reusable {
             Some((socket, since)) => {
                 let mut reused = wrap(socket);
@@ -258,9 +262,9 @@ impl DedicatedConnection {
         }
     }
 
-    /// Whether the pool had no connection to reuse.
-    pub(crate) fn is_new(&self) -> bool {
-        self.is_new
+    /// Returns true the first time for each connection.
+    pub(crate) fn begin_use(&mut self) -> bool {
+        !std::mem::replace(&mut self.socket.is_used, true)
     }
 
     /// Whether the connection is known to be broken.

@@ -24,6 +24,15 @@ impl Replication {
     /// Call this before a write is sent. If the list of replicas is old, it is read in the same round trip.
     pub(crate) fn refresh(self: &Arc<Self>, now: Instant) {
         let mut state = self.state.locked();
+        if !std::mem::replace(&mut state.has_written, true) && self.route.sentinels.known_replicas() > 0 {
+            // The connection for WAIT is opened beside the first write.
+            state.is_running = true;
+            let this = self.clone();
+            self.route.process.spawn(async move {
+                this.connect().await.into_iter().for_each(|connection| connection.return_to_pool());
+                this.run_batches().await;
+            });
+        }
         if state.is_listing || state.lacks_list || !state.policy.needs_list(now) {
             return;
         }

@@ -40,7 +40,9 @@ pub(super) struct State {
     pub lacks_list: bool,
     /// The calls that wait for the next batch.
     pub waiters: Vec<Waiter>,
+    /// Whether a task runs the batches.
     pub is_running: bool,
+    pub has_written: bool,
     /// A cluster slot that the primary serves, as far as is known.
     pub slot: Option<u16>,
     /// How many replicas have confirmed the current batch.
@@ -72,6 +74,7 @@ impl Replication {
             lacks_list: false,
             waiters: Vec::new(),
             is_running: false,
+            has_written: false,
             slot: None,
             confirmed: 0,
             is_vouched_for: false,

@@ -36,7 +36,7 @@ impl Replication {
             None => self.connect().await?,
         };
         // After a failover, a new connection may lead to the new primary, whose replicas prove nothing about a write on the old one.
-        let run_id = self.state.locked().run_id.filter(|_| is_first && connection.is_new());
+        let run_id = self.state.locked().run_id.filter(|_| connection.begin_use());
         let mut commands = Pipeline::with_capacity(4);
         if run_id.is_some() {
             commands.cmd("INFO").arg("server");
@@ -69,7 +69,7 @@ impl Replication {
         Ok(Confirmation { replicas, is_prompt: is_first && took.is_none_or(|took| took <= PROMPT) })
     }
 
-    async fn connect(&self) -> Result<DedicatedConnection, BackendError> {
+    pub(super) async fn connect(&self) -> Result<DedicatedConnection, BackendError> {
         let dial = async {
             self.state.locked().connected_at = None;
             let connection = self.route.dial_dedicated_within(self.timeouts.for_dedicated_connection()).await;

@@ -99,7 +99,9 @@ impl Inner {
                 held_back += if sent { Duration::ZERO } else { waited };
                 continue;
             }
-            if let Some(replication) = session.health.replication.as_ref().filter(|_| call.needs_replicas) {
+            if let Some(replication) =
+                session.health.replication.as_ref().filter(|_| call.needs_replicas && !call.is_poll)
+            {
                 replication.refresh(now);
                 if call.priority == Priority::Write && replication.may_refuse() {
                     Box::pin(replication.admit(call.first_key().unwrap_or_default())).await?;
@@ -302,10 +304,12 @@ impl Inner {
 
 /// Returns the primary's reply once the replicas have what `call` has written.
 async fn confirm(session: &Session, call: &Call, reply: Reply) -> Result<Reply, BackendError> {
-    if let Some(replication) = session.health.replication.as_ref().filter(|_| call.needs_replicas)
-        && reply.is_success()
-        && replication.is_needed()
-    {
+    let replication = session.health.replication.as_ref().filter(|_| call.needs_replicas && reply.is_success());
+    let Some(replication) = replication else { return Ok(reply) };
+    if call.is_poll {
+        replication.refresh(Instant::now());
+    }
+    if replication.is_needed() {
         let done = if call.priority == Priority::Write { "written" } else { "granted" };
         Box::pin(replication.confirm(call.first_key().unwrap_or_default(), call.urgency, done)).await?;
     }

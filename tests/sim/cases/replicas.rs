@@ -1,0 +1,244 @@
+//! With the default options, a write counts once the replica has it, and a missing replica is given up only if the primary is vouched for.
+
+use crate::support::*;
+use quorlock::ErrorKind::Unavailable;
+use quorlock::{Outcome, Rate, Result};
+use quorlock_sim::case::*;
+
+/// In each of them, server 0 is the primary for the hash tag `b`.
+const REPLICATED: [Servers; 3] = [DnsName, Sentinels, Cluster];
+const GIVEN_UP: &str = "continuing without it";
+
+/// Starts a client that has its connections and scripts, and a stock of 100.
+async fn running_client() -> Process {
+    let client = client().await;
+    release(&client.lock("b").acquire().await.unwrap()).await;
+    client.atomic().increment_from("{b}stock", 100, 100, 0, Some(secs(3600))).await.unwrap();
+    client
+}
+
+async fn sell(client: &Process) -> Result<Option<i64>> {
+    client.atomic().decrement_if_at_least("{b}stock", 1, 0).await
+}
+
+async fn pair(client: &Process) {
+    release(&client.lock("b").acquire().await.unwrap()).await;
+}
+
+#[track_caller]
+fn assert_replicated(key: &str) {
+    let get = format!("GET {key}");
+    assert!(server(0).has(key) && server(1).run(&get) == server(0).run(&get), "the replica lacks {key}");
+}
+
+#[test]
+fn every_kind_of_write_is_on_the_replica_when_it_is_reported() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        let atomic = client.atomic();
+        server(0).delay_replica(ms(20));
+        let lease = takes(22..=26, client.lock("b").acquire()).await.unwrap();
+        assert_replicated("lock:{b}");
+        lease.extend(Some(secs(60))).await.unwrap();
+        assert!(server(1).ttl("lock:{b}") > secs(59));
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+        atomic.compare_and_set("{b}flag", None, Some(b"1"), None).await.unwrap();
+        assert_replicated("{b}flag");
+        atomic.fenced_set("{b}entry", b"paid", lease.fence(), None).await.unwrap();
+        assert_replicated("{b}entry");
+        atomic
+            .transaction(["{b}order"], Default::default(), async |it| it.queue(&[b"SET".as_slice(), b"{b}order", b"1"]))
+            .await
+            .unwrap();
+        assert_replicated("{b}order");
+        let job = client.run_once("{b}job", secs(60), Default::default()).unwrap();
+        job.run(async |_| Ok::<_, quorlock::Error>(Some(b"done".to_vec()))).await.unwrap();
+        assert_replicated("lock:{b}job:result");
+    });
+}
+
+#[test]
+fn releases_rate_limits_and_rejected_updates_wait_for_no_replica() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        let limit = client.rate_limit("b", Rate { limit: 10, per: secs(60), ..Default::default() }).unwrap();
+        assert!(limit.take(1).await.unwrap().allowed);
+        let lease = client.lock("b").acquire().await.unwrap();
+        server(0).delay_replica(ms(40));
+        assert!(takes(2..=2, limit.take(1)).await.unwrap().allowed);
+        takes(2..=2, release(&lease)).await;
+        assert_eq!(takes(2..=2, client.atomic().decrement_if_at_least("{b}stock", 500, 0)).await.unwrap(), None);
+    });
+}
+
+#[test]
+fn concurrent_writes_share_their_wait() {
+    case(Sentinels, async || {
+        let (client, before) = (running_client().await, count("WAIT"));
+        futures_util::future::try_join_all((0..50).map(|_| sell(&client))).await.unwrap();
+        assert!(count("WAIT") - before <= 2, "{} times WAIT", count("WAIT") - before);
+    });
+}
+
+#[test]
+fn a_frozen_replica_delays_calls_once_and_is_awaited_again() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        server(0).freeze_replica(secs(20));
+        takes(2_000..=2_250, pair(&client)).await;
+        for _ in 0..20 {
+            takes(4..=8, pair(&client)).await;
+            advance(ms(500)).await;
+        }
+        takes(4..=30, pair(&quorlock_sim::case::client().await)).await;
+        assert_eq!(warned(GIVEN_UP), 1);
+        advance(secs(10)).await;
+        server(0).delay_replica(ms(20));
+        pair(&client).await;
+        advance(ms(100)).await;
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_replica_that_has_closed_its_connection_costs_one_wait() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        server(1).stop(FOREVER);
+        takes(52..=62, pair(&client)).await;
+        takes(4..=4, pair(&client)).await;
+    });
+}
+
+#[test]
+fn a_short_wait_or_ttl_shortens_the_wait_for_a_replica() {
+    case(DnsName, async || {
+        let client = running_client().await;
+        server(0).freeze_replica(FOREVER);
+        let _leases = (
+            takes(500..=510, client.lock("b").wait(secs(1)).acquire()).await.unwrap(),
+            takes(250..=260, client.lock("c").ttl(secs(1)).acquire()).await.unwrap(),
+        );
+    });
+}
+
+#[test]
+fn a_lost_replica_ends_no_lease() {
+    for ttl in [500, 3_000, 6_000, 30_000] {
+        cases(REPLICATED, async || {
+            let client = running_client().await;
+            let lease = client.lock("b").ttl(ms(ttl)).acquire().await.unwrap();
+            server(0).freeze_replica(FOREVER);
+            advance(secs(60)).await;
+            assert!(lease.held());
+        });
+    }
+}
+
+#[test]
+fn a_short_lease_outlives_a_replica_that_no_sentinel_can_vouch_for_yet() {
+    case(Sentinels, async || {
+        let client = running_client().await;
+        let lease = client.lock("b").ttl(secs(1)).acquire().await.unwrap();
+        server(0).freeze_replica(FOREVER);
+        (2..5).for_each(|sentinel| server(sentinel).freeze(FOREVER));
+        advance(secs(4)).await;
+        assert!(lease.held());
+        takes(500..=1_500, lease.lost()).await;
+    });
+}
+
+#[test]
+fn a_primary_that_is_cut_off_reports_no_write() {
+    cases([Sentinels, Cluster], async || {
+        let client = running_client().await;
+        server(0).cut_off();
+        let first = assert_fails(Unavailable, takes(6_000..=6_300, sell(&client)).await);
+        assert!(first.to_string().contains("written, but replica n1:6379 is not responding"), "{first}");
+        assert_eq!(first.outcome(), Some(Outcome::Unknown));
+        let stock = server(0).run("GET {b}stock");
+        let later = assert_fails(Unavailable, takes(500..=800, sell(&client)).await);
+        assert_eq!((later.outcome(), server(0).run("GET {b}stock")), (Some(Outcome::NotApplied), stock));
+        assert_fails(Unavailable, client.lock("b").try_acquire().await);
+        assert_fails(Unavailable, quorlock_sim::case::client().await.lock("{b}new").try_acquire().await);
+    });
+}
+
+#[test]
+fn a_planned_failover_undoes_no_reported_write() {
+    case(Sentinels, async || {
+        let running = running_client().await;
+        server(0).begin_planned_failover();
+        let clients = [running, unconnected_client(|it| it)];
+        let sales = clients.each_ref().map(|client| {
+            let atomic = client.atomic();
+            client.spawn(async move { atomic.decrement_if_at_least("{b}stock", 1, 0).await })
+        });
+        advance(secs(2)).await;
+        server(0).fail_over_and_keep_running();
+        let mut outcomes = Vec::new();
+        for sale in sales {
+            outcomes.push(assert_fails(Unavailable, sale.await).outcome());
+        }
+        assert_eq!(outcomes, [Some(Outcome::Unknown), Some(Outcome::NotApplied)]);
+    });
+}
+
+#[test]
+fn a_distant_replica_is_given_up_after_five_writes() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        server(0).delay_replica(ms(70));
+        for _ in 0..5 {
+            takes(72..=90, pair(&client)).await;
+        }
+        for _ in 0..30 {
+            takes(4..=4, pair(&client)).await;
+            advance(ms(200)).await;
+        }
+        assert_eq!(warned("too slow to wait for"), 1);
+    });
+}
+
+#[test]
+fn without_wait_a_primary_that_is_cut_off_stops_after_three_seconds() {
+    cases([Sentinels, Cluster], async || {
+        server(0).deny("WAIT");
+        let client = running_client().await;
+        takes(4..=4, pair(&client)).await;
+        assert_eq!(warned("allow WAIT"), 1);
+        server(0).cut_off();
+        advance(secs(3)).await;
+        assert_fails(Unavailable, client.lock("b").try_acquire().await);
+    });
+}
+
+#[test]
+fn confirm_replicas_0_sends_no_wait() {
+    cases(REPLICATED, async || {
+        let client = client_with(|it| it.confirm_replicas(0)).await;
+        pair(&client).await;
+        server(0).freeze_replica(FOREVER);
+        takes(4..=4, pair(&client)).await;
+        assert_eq!(count("WAIT"), 0);
+    });
+}
+
+#[test]
+fn a_fixed_confirm_replicas_gives_no_replica_up_and_sends_no_update_in_vain() {
+    cases(REPLICATED, async || {
+        let _stock = running_client().await;
+        let client = client_with(|it| it.confirm_replicas(1).server_timeout(ms(50))).await;
+        pair(&client).await;
+        server(0).freeze_replica(secs(10));
+        for _ in 0..5 {
+            assert_fails(Unavailable, takes(42..=42, client.lock("b").try_acquire()).await);
+            assert_eq!(assert_fails(Unavailable, sell(&client).await).outcome(), Some(Outcome::NotApplied));
+            advance(secs(1)).await;
+        }
+        advance(secs(5)).await;
+        assert_eq!(sell(&client).await.unwrap(), Some(99));
+    });
+}
