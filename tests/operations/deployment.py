@@ -38,6 +38,8 @@ class Deployment:
     FAILS_OVER = False
     """Another member takes over from a failed leader by itself."""
     SWITCHES_OVER = True
+    REPLICATES_UPDATES = False
+    """It has atomic updates, and no event may undo one."""
     SHUTDOWN = signal.SIGTERM
     IS_REUSED = True
     """It is slow to start, and recovers completely from every event."""

@@ -1,6 +1,7 @@
 """Judges a run by the same rules for every backend and event. What a backend may get wrong is stated only in the manual's table."""
 
 import itertools
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from network import ROUND_TRIPS_MS
@@ -29,7 +30,7 @@ def judge(run, allowed_delay):
     verdict.delay, slowest = max(delays)
     if verdict.delay > allowed_delay:
         verdict.faults["slow"] = f"{slowest} waited {verdict.delay:.1f} s"
-    checks = (exclusion(run), survival(run), progress(run), expiry(run, allowed_delay), load(run, verdict.figures), refusals(run), cleanup(run))
+    checks = (exclusion(run), sales(run.find("sale"), run.began), survival(run), progress(run), expiry(run, allowed_delay), load(run, verdict.figures), refusals(run), cleanup(run))
     for fault, instance in itertools.chain(*checks):
         verdict.faults.setdefault(fault, instance)
     return verdict
@@ -74,6 +75,24 @@ def exclusion(run):
                 yield "overlap", instance
             if later["fence"] <= earlier["fence"]:
                 yield "falling token", instance
+
+
+def sales(records: list[dict], began: float) -> Iterator[tuple[str, str]]:
+    """Each total includes all sales that were reported as done, and none that was reported as not applied."""
+    for key in {record["key"] for record in records}:
+        total, unknown = 0, 0
+        for sale in (record for record in records if record["key"] == key):
+            if "total" not in sale:
+                unknown += sale["outcome"] == "unknown"
+                continue
+            instance = f"{key} went from {total} to {sale['total']} at {sale['time'] - began:.1f} s"
+            if sale["total"] <= total:
+                yield "undone write", instance
+            if sale["total"] > total + 1 + unknown:
+                yield "unreported write", instance
+            total, unknown = sale["total"], 0
+        if not any("total" in sale and sale["key"] == key and sale["time"] > began + 1 for sale in records):
+            yield "stalled", f"{key} was not raised after the event"
 
 
 def survival(run):

@@ -47,8 +47,6 @@ class Replicated:
     MEMBERS = [1, 2, 3]
     CLIENTS = 3
     """How many idle clients run on each side."""
-    GRANTS_WHEN_CUT_OFF = 0
-    """For how many seconds the manual allows a leader to grant and renew locks after it was cut off."""
     NEEDS_FOLLOWER = False
 
     def __init__(self, machines):
@@ -77,11 +75,9 @@ class Redis(Replicated):
     CLIENTS = 10
     """What a client does can depend on when the cut falls between its periodic checks."""
 
-    def __init__(self, machines, confirm_replicas=0):
+    def __init__(self, machines, **options):
         super().__init__(machines)
-        self.options = {"confirm_replicas": confirm_replicas}
-        if confirm_replicas:
-            self.GRANTS_WHEN_CUT_OFF = 0
+        self.options = options
 
     def start(self, member, *options):
         settings = ["--save", "", "--protected-mode", "no", "--dbfilename", f"{member}.rdb", "--repl-diskless-sync-delay", 0]
@@ -99,7 +95,7 @@ class Redis(Replicated):
         succeeds(lambda: self.accepts_writes(1, replicas=2), "both replicas follow")
 
     def accepts_writes(self, member, replicas=0):
-        replicas = max(replicas, self.options["confirm_replicas"])
+        replicas = max(replicas, self.options.get("confirm_replicas", 0))
         with contextlib.suppress(redis.ResponseError), self.connect(member) as connection:
             return connection.set(self.lock_name("probe"), 1) and connection.wait(replicas, 100) >= replicas
 
@@ -107,7 +103,6 @@ class Redis(Replicated):
 class Sentinel(Redis):
     """Each machine has a server and a sentinel."""
 
-    GRANTS_WHEN_CUT_OFF = 3
     PORT = 26379
 
     def __init__(self, machines, **options):
@@ -142,8 +137,6 @@ class RedisCluster(Redis):
     """Members 1 to 3 are the primaries. The first has the slot of all locks, and the replicas 4 and 5."""
 
     MEMBERS = [1, 2, 3, 4, 5]
-    GRANTS_WHEN_CUT_OFF = 1.5 * FAILURE_TIMEOUT + 0.3
-    """A node sends its next ping after half of `cluster-node-timeout`. It checks each of the two times only every 0.1 s."""
 
     def __init__(self, machines, **options):
         super().__init__(machines, **options)

@@ -3,7 +3,7 @@
 import itertools
 from collections import defaultdict
 
-from judge import Verdict, delay
+from judge import Verdict, delay, sales
 from partition_run import SIDES
 from run import SHORT_TTL, TTL
 
@@ -13,19 +13,14 @@ def judge_partition(history, allowed_delay):
     verdict.delay, slowest = max(grant_delays(history))
     if verdict.delay > allowed_delay:
         verdict.faults["slow"] = f"{slowest} waited {verdict.delay:.1f} s"
-    checks = (exclusion(history, verdict.figures), minority(history, verdict.figures), tokens(history), survival(history), progress(history))
-    for fault, instance in itertools.chain(*checks, first_calls(history), refusals(history)):
+    checks = (exclusion(history), minority(history), tokens(history), survival(history), progress(history))
+    for fault, instance in itertools.chain(*checks, sales(history.find("sale"), history.cut), first_calls(history), refusals(history)):
         verdict.faults.setdefault(fault, instance)
     return verdict
 
 
 def describe(history, record, moment="time"):
     return f"{record['side']} {record['role']} on {record['name']} at {record[moment] - history.cut:.1f} s"
-
-
-def is_stale(record):
-    """Only the tokens are safe from a new client that reaches nothing but its one stale sentinel."""
-    return record["name"].endswith("stale")
 
 
 def pairs(records):
@@ -45,38 +40,29 @@ def grant_delays(history):
             yield delay([outage], earlier, later), f"{side} {role}, from {earlier - history.cut:.1f} s,"
 
 
-def exclusion(history, figures):
-    """An `overlap` ends with the last lease that the manual allows an old primary to grant. No table allows a `second holder`."""
-    allowed_until = history.cut + history.grants_when_cut_off + SHORT_TTL
-    figures["s of overlap"] = 0
-    for earlier, later in pairs(sorted((hold for hold in history.find("held") if not is_stale(hold)), key=lambda hold: hold["first"])):
+def exclusion(history):
+    for earlier, later in pairs(sorted(history.find("held"), key=lambda hold: hold["first"])):
         if later["first"] < earlier["last"]:
-            end = min(earlier["last"], later["last"])
-            figures["s of overlap"] = max(figures["s of overlap"], end - later["first"])
-            is_allowed = history.grants_when_cut_off and history.cut < end < allowed_until and not later["name"].endswith("taken")
-            yield "overlap" if is_allowed else "second holder", f"{describe(history, later, 'first')}, for {end - later['first']:.1f} s"
+            yield "second holder", f"{describe(history, later, 'first')}, for {min(earlier['last'], later['last']) - later['first']:.1f} s"
     for grant in history.grants():
         if grant["name"].endswith("taken") and grant["role"] != "standby":
             yield "second holder", describe(history, grant)
 
 
-def minority(history, figures):
-    """The side that is cut off gets no lock, and its leases end, within the manual's bound."""
-    stops_at = history.cut + history.grants_when_cut_off
-    grants = [grant for grant in history.grants(history.cut, side="minority") if grant["time"] < history.healed and not is_stale(grant)]
-    figures["s of grants when cut off"] = max((grant["asked"] - history.cut for grant in grants), default=0)
-    for grant in grants:
-        if grant["asked"] > stops_at:
+def minority(history):
+    """The side that is cut off gets no lock, and its leases end within their TTL."""
+    for grant in history.grants(history.cut, side="minority"):
+        if grant["time"] < history.healed:
             yield "granted when cut off", describe(history, grant, "asked")
     for hold in history.find("held", side="minority", role="holder"):
-        if hold["last"] > stops_at + SHORT_TTL:
+        if hold["last"] > history.cut + SHORT_TTL:
             yield "renewed when cut off", describe(history, hold, "last")
 
 
 def tokens(history):
-    """If two primaries grant a lock, a grant is known to be later than another only if it was requested after that one had arrived."""
+    """A command reports its grant only when it ends, so it is known to be later than another only if it started after that had arrived."""
     for earlier, later in pairs(sorted((attempt for attempt in history.find("attempt") if "fence" in attempt), key=lambda it: it["time"])):
-        is_ordered = earlier["time"] < later["asked"] or not (history.grants_when_cut_off or later["role"].startswith("command"))
+        is_ordered = earlier["time"] < later["asked"] or not later["role"].startswith("command")
         if later["fence"] == earlier["fence"] or (is_ordered and later["fence"] < earlier["fence"]):
             yield "falling token", describe(history, later)
 
@@ -86,9 +72,7 @@ def survival(history):
     for hold in history.find("held"):
         has_default_ttl = hold["role"] == "standby" or "plain/" in hold["name"]
         is_cut_off = hold["side"] == "minority" or history.outage_ended - history.cut > TTL / 2
-        # A holder that has the same lock from the old primary may restore it.
-        is_contested = history.grants_when_cut_off and ("late/" in hold["name"] or is_stale(hold))
-        if hold["lost"] and has_default_ttl and not is_cut_off and not is_contested:
+        if hold["lost"] and has_default_ttl and not is_cut_off:
             yield "lost", f"{describe(history, hold)}: {hold['lost']}"
 
 
@@ -112,5 +96,5 @@ def first_calls(history):
 def refusals(history):
     """Programs retry after Unavailable, but may give up after any other error."""
     for attempt in history.find("attempt"):
-        if attempt["outcome"] not in ("granted", "UnavailableError", "LockBusyError") and not is_stale(attempt):
+        if attempt["outcome"] not in ("granted", "UnavailableError", "LockBusyError"):
             yield "refused", f"{describe(history, attempt)}: {attempt['outcome']} {attempt['message']}"

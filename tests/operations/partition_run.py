@@ -9,10 +9,9 @@ That member comes first in the URLs. Each application has these clients:
 |---|---|
 | `holder` | Holds locks from before the cut, and tries one more right after it. It also probes. |
 | `idle N` | Probes: it keeps making single attempts on unused locks. With Sentinel, every second one has a URL with one host. |
-| `worker` | Takes the lock `orders` in turn with the other sides. |
+| `worker` | Takes the lock `orders` in turn with the other sides. On Redis, it also counts sales. |
 | `standby` | Waits for the locks of the other sides' holders, and keeps those that it gets. |
 | `new N`, `command N` | A new client and a `quorlock run`. Each makes one attempt, on a free lock or on one that was granted after the failover. |
-| `stale N` | A new client that reaches only the one sentinel of its URL, which is cut off. |
 """
 
 import itertools
@@ -65,7 +64,6 @@ class History:
     """When the majority could grant locks again."""
     healed: float = 0
     stopped: float = 0
-    grants_when_cut_off: float = 0
 
     def find(self, kind, since=0, **fields):
         return [r for r in self.records if r["kind"] == kind and r["time"] >= since and all(r.get(k) == v for k, v in fields.items())]
@@ -99,7 +97,6 @@ class PartitionRun:
         self.peers = [member for member in deployment.MEMBERS if member != self.member]
         self.urls = {side: deployment.urls([self.member, *self.peers], self.peers[0] if side == "majority" else self.member) for side in SIDES}
         self.name, self.applications = deployment.lock_name, {side: self.start_application(side) for side in SIDES}
-        history.grants_when_cut_off = deployment.GRANTS_WHEN_CUT_OFF * partition.cuts_leader
 
     def start_application(self, side):
         command = [sys.executable, "-B", Path(__file__).with_name("partition_worker.py"), json.dumps(self.deployment.options)]
@@ -148,6 +145,8 @@ class PartitionRun:
             time.sleep(CHECK_PERIOD / self.deployment.CLIENTS)
         for side in SIDES:
             self.call(side, "contend", "worker", self.name("orders"), {"ttl": ORDERS_TTL})
+            if isinstance(self.deployment, Redis):
+                self.call(side, "sell", "worker", self.name(f"sales/{side}"))
         since = time.monotonic()
         assert await_until(lambda: self.all_have_probed(since) and self.all_have_worked(since)), "the clients get no locks"
 
@@ -171,13 +170,13 @@ class PartitionRun:
     def use_old_primary(self):
         for side in ("minority", "both"):
             self.call(side, "hold_if_free", "holder", self.name(f"late/{side}"), {"ttl": SHORT_TTL})
-        self.call("minority", "extend", self.name("extended/minority"), 120, self.history.grants_when_cut_off)
+        self.call("minority", "extend", self.name("extended/minority"), 120)
 
     def use_majority(self):
         history = self.history
-        for name in ("late/minority", "late/both", "taken", "stale"):
+        for name in ("late/minority", "late/both", "taken"):
             self.call("majority", "hold", "standby", self.name(name), {})
-        await_until(lambda: all(history.find("granted", name=self.name(name)) for name in ("taken", "stale")))
+        await_until(lambda: history.find("granted", name=self.name("taken")))
         sleep_until(history.outage_ended + GRACE_PERIOD)
         self.start_new_clients()
         expiring = [self.name(f"{kind}/minority") for kind in ("plain", "extended", "limited", "late")]
@@ -189,8 +188,6 @@ class PartitionRun:
         kinds, forms = [("call_once", "new")] * 2 + [("run_command", "command")], range(len(self.urls["both"]))
         for number, ((method, role), is_free, form, side) in enumerate(itertools.product(kinds, (False, True), forms, SIDES)):
             name = f"free/{number}" if is_free else "taken"
-            if side == "minority" and form > 0 and self.history.grants_when_cut_off:
-                role = name = "stale"
             self.call(side, method, role := f"{role} {number}", self.urls[side][form], self.name(name))
             # A burst of starts would overload the machine. An attempt that takes longer than this is waiting for a server.
             await_until(lambda role=role: self.history.find("attempt", role=role), timeout=0.5 if side == "minority" else 2)

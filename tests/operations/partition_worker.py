@@ -54,8 +54,7 @@ class PartitionWorker(Worker):
     def hold_if_free(self, role, name, options):
         self.keep(role, self.attempt(role, name, wait=0, **options))
 
-    def extend(self, name, ttl, after):
-        time.sleep(after)
+    def extend(self, name, ttl):
         with contextlib.suppress(quorlock.UnavailableError, quorlock.LockLostError):
             self.leases[name].extend(ttl)
 

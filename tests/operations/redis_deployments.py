@@ -12,12 +12,12 @@ from deployment import Deployment, matching_lines, until, write_password
 FAILURE_TIMEOUT_MS = 3000
 """Sentinel's `down-after-milliseconds` and the cluster's `cluster-node-timeout`."""
 ACL = re.search(r"ACL SETUSER locks on >secret (.*)", (ROOT / "docs/redis-keys.md").read_text())[1].split()
-CLUSTER_ACL = ["+cluster|slots", "+cluster|info", "+cluster|myid", "+asking"]
+CLUSTER_ACL = ["+cluster|slots", "+cluster|info", "+cluster|myid", "+cluster|nodes", "+asking"]
 
 
 class Redis(Deployment):
     MEMBERS, SWITCHES_OVER, IS_REUSED = 1, False, False
-    OPTIONS = ["--repl-diskless-sync-delay", 0, "--user", "app", "on", f">{PASSWORD}", *ACL]
+    OPTIONS = ["--repl-diskless-sync-delay", 0, "--user", "app", "on", f">{PASSWORD}", *ACL, "+incrby"]
 
     def __init__(self):
         self.bed = Bed()
@@ -111,7 +111,7 @@ class Quorum(Redis):
 class Sentinel(Redis):
     """Members 0 and 1 are the servers. The three sentinels follow them in `ports`."""
 
-    MEMBERS, FAILS_OVER, SWITCHES_OVER = 2, True, True
+    MEMBERS, FAILS_OVER, SWITCHES_OVER, REPLICATES_UPDATES = 2, True, True, True
 
     def launch(self):
         self.ports = [int(url.rpartition(":")[2]) for url in self.bed.servers(2, *self.OPTIONS)]
@@ -162,7 +162,7 @@ class Sentinel(Redis):
 class Cluster(Redis):
     """Three shards with one replica each. All locks share a hash tag, so that every event hits their shard."""
 
-    MEMBERS, FAILS_OVER, SWITCHES_OVER = 6, True, True
+    MEMBERS, FAILS_OVER, SWITCHES_OVER, REPLICATES_UPDATES = 6, True, True, True
     TAG = "{shop}"
 
     def launch(self):

@@ -6,7 +6,7 @@ Each application has these clients:
 |---|---|
 | `leader` | Holds a lock throughout. The event begins just before its renewal, when it has the least time left. |
 | `standby` | Waits for the other application's `leader` lock, and for its own application's `crashed` and `limited` locks. |
-| `worker`, `new` | Take the lock `orders` in turn. `new` starts during the event, or right after it. |
+| `worker`, `new` | Take the lock `orders` in turn. `new` starts during the event, or right after it. On a replicated Redis, `worker` also counts sales. |
 | `crashed` | Holds a lock in a process of its own, which is killed when the event begins. |
 | `limited` | Holds a lock until its `max_hold` ends, and does not release it. |
 """
@@ -119,6 +119,8 @@ class Run:
             application.call("hold", "limited", self.name("limited", distance), {"ttl": SHORT_TTL, "max_hold": MAX_HOLD})
             self.crashing[distance].call("hold", "crashed", self.name("crashed", distance), {"ttl": SHORT_TTL})
             application.call("contend", "worker", self.orders)
+            if deployment.REPLICATES_UPDATES:
+                application.call("sell", "worker", f"lock:{self.name('sales', distance)}")
         roles = ("leader", "limited", "crashed", "worker")
         assert self.await_all(lambda d: all(self.find("granted", role=role, distance=d) for role in roles)), self.find("error")
         for (distance, application), other in zip(self.applications.items(), reversed(ROUND_TRIPS_MS), strict=True):

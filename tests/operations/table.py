@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from bed import ROOT
 
 NOT_APPLICABLE = "–"
-DOCUMENTED_FAULTS = {"lost", "overlap", "late", "stalled", "first call"}
+DOCUMENTED_FAULTS = {"lost", "late", "stalled", "first call"}
 
 
 @dataclass

@@ -88,6 +88,14 @@ class Worker:
             self.use(role, lease, lambda: not time.sleep(WORK))
             self.stopping.wait(PAUSE)
 
+    def sell(self, role: str, key: str) -> None:
+        """Keeps raising a counter that nobody else changes."""
+        while not self.stopping.wait(2 * PAUSE):
+            try:
+                self.report("sale", key=key, total=self.client(role).atomic().increment_if_at_most(key, 1, 10**9, start=0, ttl=3600))
+            except quorlock.QuorlockError as error:
+                self.report("sale", key=key, outcome=error.outcome, message=str(error))
+
     def watch_connections(self):
         attempts = ctypes.c_long.in_dll(ctypes.CDLL(None), "connection_attempts")
         while not self.stopping.wait(1):

@@ -82,6 +82,19 @@ fn a_replica_that_leaves_together_with_the_sentinels_is_not_given_up() {
 }
 
 #[test]
+fn a_client_that_reaches_one_sentinel_gives_up_a_replica_only_if_that_reaches_its_peers() {
+    case(Sentinels, async || {
+        server(0).freeze_replica(FOREVER);
+        advance(secs(10)).await;
+        release(&acquire(&client_behind_nat(|it| it), "a", NO_WAIT).await.unwrap()).await;
+    });
+    case(Sentinels, async || {
+        let _holder = holder_after_failover().await;
+        assert_fails(Unavailable, acquire(&client_behind_nat(|it| it), "a", NO_WAIT).await);
+    });
+}
+
+#[test]
 fn slow_sentinels_still_vouch_for_the_primary() {
     for one_way in [350, 600] {
         case(Sentinels, async || {

@@ -187,6 +187,18 @@ fn a_planned_failover_undoes_no_reported_write() {
 }
 
 #[test]
+fn a_replica_that_returns_and_is_promoted_between_two_writes_is_awaited() {
+    case(Sentinels, async || {
+        let client = running_client().await;
+        server(1).stop(secs(5));
+        sell(&client).await.unwrap();
+        advance(ms(6_600)).await;
+        server(0).begin_planned_failover();
+        assert_fails(Unavailable, sell(&client).await);
+    });
+}
+
+#[test]
 fn a_distant_replica_is_given_up_after_five_writes() {
     cases(REPLICATED, async || {
         let client = running_client().await;

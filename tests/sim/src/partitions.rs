@@ -1,6 +1,6 @@
 //! A network partition between the servers of a Sentinel deployment: the primary and one sentinel lose the replica and the other two.
 //!
-//! Two primaries then run until it heals. Unlike a [`Kind::Failover`], that excuses two holders only for as long as the manual says.
+//! Two primaries then run until it heals. That is no excuse for two holders, because the old primary has no replica to confirm a grant.
 
 use crate::clock::{MS, SECOND, Us, now};
 use crate::faults::{Fault, Kind};
@@ -8,10 +8,6 @@ use crate::plan::{Plan, pick, seeded_rng};
 use crate::sentinels::NODES;
 use crate::world::{World, after};
 
-/// How long the old primary may grant locks to a client that is cut off with it.
-const BLIND_GRANTS: Us = 3 * SECOND;
-/// How long it may grant them to the others, after the sentinels have announced the new one.
-const MOVE_TIME: Us = 2 * SECOND;
 /// How much later than the cut-off sentinel the others may get each message of a new client. Their answers still come within its wait.
 const DETOUR: Us = 20 * MS;
 
@@ -57,7 +53,7 @@ impl World {
     /// Puts each running process on either side or on both, fails over, and starts new processes that reach both sides.
     pub fn partition_servers(&mut self, fault: Fault) {
         let Fault { lasts, node: stale, random, .. } = fault;
-        let (old, end, tolerance) = (self.primaries[0], now() + lasts, self.plan.tolerance());
+        let (old, end) = (self.primaries[0], now() + lasts);
         let rng = &mut seeded_rng(self.plan.seed, "sides", random as usize);
         let others: Vec<_> = NODES.filter(|node| *node != stale).collect();
         self.record_fault(fault);
@@ -68,8 +64,7 @@ impl World {
             pick(rng, &unreachable).iter().for_each(|node| machine.partitioned_until[*node] = end);
         }
         let down_after = rng.i64(SECOND..8 * SECOND);
-        let overlap = MOVE_TIME.max(BLIND_GRANTS - down_after) + tolerance;
-        after(down_after, move |world| world.promote_replica(old, None, end - now(), overlap));
+        after(down_after, move |world| world.promote_replica(old, None, end - now(), 0));
         for _ in 0..2 {
             let others = others.clone();
             after(rng.i64(0..lasts), move |world| {

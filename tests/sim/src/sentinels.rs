@@ -121,7 +121,13 @@ impl World {
                 )
             }
             _ => {
-                let peer = |peer| list(&["ip", &format!("n{peer}"), "port", "26379", "runid", &format!("id{peer}")]);
+                let cut = self.nodes[..2].iter().find_map(|it| it.cut_off_since.filter(|_| !it.has_frozen_replica));
+                let peer = |peer| {
+                    let is_apart = self.sentinels.stale.is_some_and(|(stale, ..)| stale == node || stale == peer);
+                    let silence = cut.filter(|_| is_apart).map_or(now() % SECOND, |since| now() - since);
+                    let (ip, id, silence) = (format!("n{peer}"), format!("id{peer}"), (silence / MS).to_string());
+                    list(&["ip", &ip, "port", "26379", "runid", &id, "last-ok-ping-reply", &silence])
+                };
                 Reply::List(NODES.filter(|peer| *peer != node).map(peer).collect())
             }
         }

@@ -43,6 +43,8 @@ struct Batch {
     last_failure: Option<BackendError>,
     /// A replica that is waited for has needed more than one WAIT.
     is_slow: bool,
+    /// The primary has become a replica, so its own replicas prove nothing any more.
+    is_demoted: bool,
 }
 
 impl Replication {
@@ -57,8 +59,17 @@ impl Replication {
             if waiters.is_empty() {
                 return;
             }
-            let (started, (written, offset, failures, last_failure, is_slow)) = (Instant::now(), Default::default());
-            let mut batch = Batch { waiters, started, written, offset, failures, last_failure, is_slow };
+            let (written, offset, failures, last_failure, is_slow, is_demoted) = Default::default();
+            let mut batch = Batch {
+                waiters,
+                started: Instant::now(),
+                written,
+                offset,
+                failures,
+                last_failure,
+                is_slow,
+                is_demoted,
+            };
             let result = self.confirm_batch(&mut batch).await;
             batch.written.into_iter().for_each(|connection| connection.return_to_pool());
             self.state.locked().is_vouched_for = false;
@@ -84,6 +95,9 @@ impl Replication {
     }
 
     async fn send_wait(&self, batch: &mut Batch) -> Step {
+        if batch.is_demoted {
+            return Continue(());
+        }
         let count = self.state.locked().policy.replicas_to_wait_for();
         let Some(count) = count else { return self.count(batch, 0) };
         match self.wait(&mut batch.written, count).await {
@@ -121,12 +135,17 @@ impl Replication {
         if self.state.locked().policy.is_fixed && batch.waiters.iter().all(Waiter::is_closed) {
             return Break(Ok(()));
         }
+        let former_id = self.state.locked().former_id.clone();
         let info = match self.list().await {
             Ok(info) => info,
             Err(error) => return Break(Err(error)),
         };
         if info.role == "slave" {
+            batch.is_demoted = true;
             return self.check_successor(&info, batch);
+        }
+        if batch.is_demoted || (!info.role.is_empty() && info.former_replication_id != former_id) {
+            return Break(Err(BackendError::not_sent(PRIMARY_CHANGED)));
         }
         let offset = *batch.offset.get_or_insert(info.replicas.offset);
         let failure = batch.last_failure.clone().filter(|_| batch.failures >= MAX_FAILURES);

@@ -1,6 +1,6 @@
 //! Holds a call back until the replicas have its write, or until it has to go on without them.
 
-use super::policy::MAX_SILENCE;
+use super::policy::{LIST_LIFETIME, MAX_SILENCE};
 use super::state::Replication;
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::request::Urgency;
@@ -9,7 +9,7 @@ use crate::runtime::sync::Locked;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// With a fixed `confirm_replicas`, the fraction of a request's timeout that the replicas may use.
 const FIXED_FRACTION: f64 = 0.8;
@@ -33,6 +33,23 @@ impl Replication {
                 this.run_batches().await;
             });
         }
+        drop(state);
+        self.list_if_old(now);
+    }
+
+    /// Keeps the list current while the sentinels know a replica that is not awaited. It may return and be promoted between two writes.
+    pub(crate) async fn watch_for_replicas(self: &Arc<Self>) {
+        loop {
+            sleep(LIST_LIFETIME / 2).await;
+            let known = self.route.sentinels.known_replicas();
+            if known > self.state.locked().policy.awaited {
+                self.list_if_old(Instant::now());
+            }
+        }
+    }
+
+    fn list_if_old(self: &Arc<Self>, now: Instant) {
+        let mut state = self.state.locked();
         if state.is_listing || state.lacks_list || !state.policy.needs_list(now) {
             return;
         }

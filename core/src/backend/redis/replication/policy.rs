@@ -13,7 +13,7 @@ pub(super) const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// A replica that is not prompt this many times in a row is too far away to wait for.
 const MAX_SLOW_BATCHES: u32 = 5;
 /// How old the list of replicas may be at a write.
-const LIST_LIFETIME: Duration = Duration::from_secs(1);
+pub(super) const LIST_LIFETIME: Duration = Duration::from_secs(1);
 /// The same if only the list shows that a replica is gone, because no WAIT is sent for it.
 const UNAWAITED_LIST_LIFETIME: Duration = Duration::from_millis(100);
 /// The pause between two tries of a replica that is not awaited. It grows while WAIT fails.
@@ -54,13 +54,13 @@ impl Policy {
     }
 
     /// Records the primary's replicas. `known` is how many it should have according to the sentinels.
-    pub(super) fn record_list(&mut self, list: ReplicaList, known: impl FnOnce() -> usize, now: Instant) {
+    pub(super) fn record_list(&mut self, list: ReplicaList, known: usize, now: Instant) {
         if !self.is_fixed {
             if self.listed_at.is_none() {
-                self.expected = list.online.len().max(known());
+                self.expected = list.online.len();
                 self.awaited = list.reporting().filter(|replica| replica.offset > 0 || list.offset == 0).count();
             }
-            self.expected = self.expected.max(list.reporting().count());
+            self.expected = self.expected.max(list.reporting().count()).max(known);
             self.addresses.extend(list.online.iter().map(|replica| replica.address.clone()));
         }
         (self.list, self.listed_at) = (list, Some(now));
@@ -72,7 +72,7 @@ impl Policy {
 
     pub(super) fn needs_list(&self, now: Instant) -> bool {
         let lifetime = if self.expected > self.awaited { UNAWAITED_LIST_LIFETIME } else { LIST_LIFETIME };
-        !self.is_fixed && self.listed_at.is_none_or(|at| now > at + lifetime)
+        !self.is_fixed && self.listed_at.is_none_or(|at| now >= at + lifetime)
     }
 
     fn lacks_reports(&self) -> bool {
@@ -179,7 +179,7 @@ mod tests {
 
     fn listed(replicas: &[(u64, u64)], known: usize) -> Policy {
         let mut policy = Policy::new(None);
-        policy.record_list(list(replicas), || known, Instant::now());
+        policy.record_list(list(replicas), known, Instant::now());
         policy
     }
 
@@ -202,7 +202,7 @@ mod tests {
         let (mut policy, now) = (listed(&[(9, 0), (9, 0)], 0), Instant::now());
         policy.overdue_since = Some(now);
         assert!(!policy.is_satisfied(1) && !policy.may_give_up(now) && policy.may_give_up(now + MAX_SILENCE));
-        policy.record_list(list(&[(9, 0)]), || 0, now);
+        policy.record_list(list(&[(9, 0)]), 0, now);
         assert_eq!((policy.may_give_up(now), policy.silence(now)), (true, None));
         assert_eq!(policy.describe_missing(9), "replica r1");
         assert!(policy.give_up(0) && !policy.is_satisfied(0) && policy.is_satisfied(1));
@@ -214,7 +214,7 @@ mod tests {
         let given_up = [false, false, false, false, true, false, false, false, false, false]
             .map(|was_prompt| policy.record_success(was_prompt));
         assert_eq!((given_up.iter().position(|it| *it), policy.needs_batch()), (Some(9), false));
-        policy.record_list(list(&[(9, 5)]), || 0, Instant::now());
+        policy.record_list(list(&[(9, 5)]), 0, Instant::now());
         assert_eq!((policy.is_satisfied(0), policy.silence(Instant::now())), (false, Some(Duration::from_secs(3))));
     }
 }

@@ -35,6 +35,8 @@ pub(super) struct State {
     pub is_cluster: bool,
     /// The primary's replication ID, when it was last seen as a primary.
     pub replication_id: String,
+    /// Its former ID at that time, which changes with each promotion.
+    pub former_id: Option<String>,
     pub is_listing: bool,
     /// The server does not list its replicas to this client.
     pub lacks_list: bool,
@@ -70,6 +72,7 @@ impl Replication {
             run_id: None,
             is_cluster: false,
             replication_id: String::new(),
+            former_id: None,
             is_listing: true,
             lacks_list: false,
             waiters: Vec::new(),
@@ -122,7 +125,12 @@ impl Replication {
         state.lacks_list = info.role.is_empty();
         if info.role == "master" {
             state.replication_id.clone_from(&info.replication_id);
-            let known = || self.route.sentinels.known_replicas();
+            state.former_id.clone_from(&info.former_replication_id);
+            // Sentinels never forget a replica, so their number counts in full only during a failover.
+            let known = match self.route.sentinels.known_replicas() {
+                known if self.route.sentinels.show_failover() => known,
+                known => known.min(usize::from(!state.policy.has_list())),
+            };
             state.policy.record_list(info.replicas.clone(), known, Instant::now());
         }
     }

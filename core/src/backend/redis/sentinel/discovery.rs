@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ANSWER_GAP: Duration = Duration::from_millis(1250);
 /// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
 const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// A sentinel pings the primary and its peers once a second.
+const USUAL_SILENCE: Duration = Duration::from_secs(2);
 /// How long the sentinels that are asked to vouch for the primary may take.
 const VOUCH_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
@@ -152,9 +154,16 @@ impl Sentinels {
         self.roster.locked().known_replicas()
     }
 
-    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`Roster::vouches_for`].
+    /// See [`Roster::shows_failover`].
+    pub(crate) fn show_failover(&self) -> bool {
+        self.roster.locked().shows_failover()
+    }
+
+    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`Roster::vouches_for`]. Without a
+    /// `silence`, it is enough that they are in touch with the primary as usual.
     pub(crate) async fn vouch_for(&self, primary: &Location, silence: Option<Duration>) -> bool {
         let (signals, asked) = (self.roster.locked().signals.clone(), Instant::now());
+        let silence = silence.unwrap_or(USUAL_SILENCE);
         signals.ask.notify_waiters();
         loop {
             let answered = signals.answered.notified();
@@ -259,7 +268,7 @@ impl Watch {
         for connector in known {
             if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &connector)) {
                 self.polled.push(connector.clone());
-                self.schedule(Session::new(connector, &self.name), async {});
+                self.schedule(Session::new(connector, &self.name), async { false });
             }
         }
         let (session, answer, took) = self.queries.next().await?;
@@ -277,11 +286,11 @@ impl Watch {
                 false if has_answered => POLL_INTERVAL.min(MAX_ANSWER_GAP.saturating_sub(took)),
                 false => POLL_INTERVAL,
             };
-            let signals = roster.signals.clone();
+            let (signals, is_alone) = (roster.signals.clone(), roster.lacks_majority());
             self.schedule(session, async move {
                 tokio::select! {
-                    () = sleep(delay) => {}
-                    () = signals.ask.notified(), if has_answered => {}
+                    () = sleep(delay) => false,
+                    () = signals.ask.notified(), if has_answered => is_alone,
                 }
             });
         } else {
@@ -290,9 +299,12 @@ impl Watch {
         self.decision.as_ref()
     }
 
-    fn schedule(&self, mut session: Session, pause: impl Future<Output = ()> + Send + 'static) {
+    /// Queries the sentinel after `pause`, which returns whether its peers must be listed too.
+    fn schedule(&self, mut session: Session, pause: impl Future<Output = bool> + Send + 'static) {
         self.queries.push(Box::pin(async move {
-            pause.await;
+            if pause.await {
+                session.forget_peers();
+            }
             let (began, answer) = (Instant::now(), session.query().await);
             (session, answer, began.elapsed())
         }));

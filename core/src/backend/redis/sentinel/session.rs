@@ -36,13 +36,13 @@ pub(super) struct Report {
     pub peers: Option<Vec<Peer>>,
 }
 
-/// A sentinel's contact with the primary that it names. The default is that of a sentinel which does not report it.
+/// A sentinel's contact with the primary that it names, or with a peer. The default is that of a sentinel which does not report it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Contact {
-    /// The time since the primary last answered it.
-    pub silence: Duration,
-    /// Its connection to the primary is closed, or it takes the primary to be down.
-    pub is_lost: bool,
+    /// When it reported this, and for how long it had had no answer then.
+    silence: Option<(Instant, Duration)>,
+    /// Its connection is closed, or it takes the other side to be down.
+    is_lost: bool,
     /// It has begun to replace the primary.
     pub fails_over: bool,
 }
@@ -52,6 +52,7 @@ pub(super) struct Contact {
 pub(super) struct Peer {
     pub location: Location,
     pub id: String,
+    pub contact: Contact,
 }
 
 /// Queries one sentinel repeatedly, and reconnects when necessary.
@@ -76,6 +77,11 @@ struct OpenConnection {
 impl Session {
     pub(super) fn new(connector: Arc<Connector>, name: &str) -> Session {
         Session { connector, name: name.to_owned(), open: None }
+    }
+
+    /// Makes the next query list the peers.
+    pub(super) fn forget_peers(&mut self) {
+        self.open.iter_mut().for_each(|open| open.listed = None);
     }
 
     /// Asks for the primary. One name may have the addresses of several sentinels, so this passes over those that do not know it.
@@ -174,6 +180,7 @@ impl Session {
             Some(Peer {
                 location: self.tcp_location(field(peer, "ip")?, &field(peer, "port")?)?,
                 id: field(peer, "runid")?,
+                contact: Contact::of(peer),
             })
         };
         Ok(peers.iter().filter_map(peer).collect())
@@ -205,11 +212,16 @@ impl Session {
 }
 
 impl Contact {
+    /// Whether it is connected, and has had an answer less than `silence` before it was `asked`.
+    pub(super) fn is_intact(&self, asked: Instant, silence: Duration) -> bool {
+        !self.is_lost && self.silence.is_none_or(|(reported, own)| reported + silence > asked + own)
+    }
+
     fn of(details: &Value) -> Contact {
         let flags = field(details, "flags").unwrap_or_default();
         let silence_ms = field(details, "last-ok-ping-reply").and_then(|ms| ms.parse().ok());
         Contact {
-            silence: Duration::from_millis(silence_ms.unwrap_or_default()),
+            silence: silence_ms.map(|ms| (Instant::now(), Duration::from_millis(ms))),
             is_lost: flags.contains("disconnected") || flags.contains("s_down"),
             fails_over: flags.contains("failover_in_progress"),
         }

@@ -16,7 +16,7 @@ use crate::net::{tcp, url::Location};
 use crate::runtime::events;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
-use futures_util::FutureExt;
+use futures_util::future::{FutureExt, OptionFuture};
 use redis::ProtocolVersion;
 use std::pin::pin;
 use std::sync::Arc;
@@ -230,7 +230,9 @@ impl Inner {
         match &self.route.address.location {
             Location::Tcp { .. } | Location::Unix(_) => {}
             Location::Sentinel { name, .. } => {
-                return self.route.sentinels.warn_while_unreachable(&self.route, name).await;
+                let replicas =
+                    OptionFuture::from(session.health.replication.as_ref().map(|it| it.watch_for_replicas()));
+                return tokio::join!(self.route.sentinels.warn_while_unreachable(&self.route, name), replicas).0;
             }
             _ => return,
         }
