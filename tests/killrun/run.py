@@ -251,7 +251,7 @@ class Run:
 
     def _left(self, server: int) -> list[str]:
         """Its keys that should be gone. A client's registration stays, for 25 h, only if its process was killed."""
-        keys = [str(key) for key in self.servers.cmd(server, "KEYS", "*") if not str(key).startswith("lock:client:servers:")]
+        keys = [str(key) for key in self.servers.cmd(server, "KEYS", "*") if not str(key).startswith(("lock:client:servers:", "lock:client:grace"))]
         clients = [key for key in keys if key.startswith("lock:client:")]
         surplus = clients if len(clients) > self.count("killed") else []
         return [*surplus, *(key for key in keys if key not in clients and key != f"{KEY}:fence")]

@@ -125,3 +125,13 @@ def test_a_fenced_write_rejects_a_former_holder_of_the_other_version(first, seco
     with pytest.raises(PeerError, match="StaleFenceError"):
         first(write, value="stale", fence=former.fence())
     assert first("client.atomic().fenced_get(name + '/stock', fence).decode()", fence=fence) == "later"
+
+
+@cases(ONE_PRIMARY)
+def test_the_grace_record_is_no_lock_to_either_version(first, second, name):
+    first.acquire("lock").release()
+    hold = second.acquire("lock")
+    for user in (first, second):
+        names = user("client.names()")
+        assert name in names and not [it for it in names if "grace" in it]
+    hold.release()

@@ -28,18 +28,19 @@ pub struct RecordedCommand {
 }
 
 impl RecordedCommand {
-    /// Whether the command is part of a client's handshake, discovery or registration.
+    /// Whether the command is part of a client's handshake, discovery, registration or grace record.
     pub fn is_setup(&self) -> bool {
         ["HELLO", "CLIENT", "INFO", "CLUSTER"].iter().any(|name| self.args[0].eq_ignore_ascii_case(name))
-            || self.args.get(1).is_some_and(|key| key.starts_with("lock:client:"))
+            || self.args.iter().take(4).any(|key| key.starts_with("lock:client:"))
     }
 
-    /// Whether a client sent it, other than to read or write the restart guard's roster. A client of several servers does that in the
-    /// background at any time, and reads the server's clock for it.
+    /// Whether a client sent it, other than to read or write the restart guard's records, or to list the replicas. A client does that in
+    /// the background at any time, and reads the server's clock for it.
     pub fn is_counted(&self) -> bool {
         let clock = self.args == ["INFO", "server"] || self.args == ["TIME"];
-        let roster = self.args.get(1).is_some_and(|key| key.contains("client:servers:"));
-        self.source == Source::Client && !clock && !roster
+        let record =
+            self.args.iter().take(4).any(|key| key.contains("client:servers:") || key.contains("client:grace"));
+        self.source == Source::Client && !clock && !record && self.args != ["INFO", "replication"]
     }
 }
 

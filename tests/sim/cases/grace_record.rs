@@ -4,7 +4,7 @@ use crate::support::*;
 use quorlock::{Lease, LockOptions, Result};
 use quorlock_sim::case::*;
 
-const RECORD: &str = "lock:boot:grace";
+const RECORD: &str = "lock:client:grace";
 
 async fn try_as_new_client(name: &str) -> Result<Option<Lease>> {
     let client = unconnected_client(|it| it);
@@ -100,7 +100,7 @@ fn no_client_waits_after_a_flush_or_without_the_restart_guard_or_the_permission(
     });
     case(Single, async || {
         server(0).restart_empty();
-        server(0).deny("GET lock:boot:grace");
+        server(0).deny("GET lock:client:grace");
         let _lease = takes(7..=7, try_as_new_client("a")).await.unwrap().unwrap();
     });
 }

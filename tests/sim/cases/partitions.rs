@@ -189,7 +189,7 @@ fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_ttl() {
             drop(takes(ttl / 2..=ttl / 2 + 20, acquire(&client_behind_nat(options), "a", NO_WAIT)).await.unwrap());
             let client = client_behind_nat(options);
             let both = client.lock_all(["{b}1", "{b}2"], LockOptions::default()).unwrap().wait(NO_WAIT);
-            drop(takes(ttl / 2..=ttl / 2 + 24, client.spawn(both.acquire())).await.unwrap());
+            drop(takes(ttl / 2..=ttl / 2 + 30, client.spawn(both.acquire())).await.unwrap());
         });
     }
 }

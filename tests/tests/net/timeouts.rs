@@ -44,7 +44,7 @@ fn the_first_attempt_succeeds_on_a_distant_server() {
         }
         assert!(client.ping(ms(1000)).unwrap()[0].answer.is_ok());
         client.close(Duration::ZERO).unwrap();
-        assert!(server.keys("lock:client:*").is_empty(), "closing waits for its answer, too");
+        assert!(server.keys("lock:client:[0-9a-f]*").is_empty(), "closing waits for its answer, too");
     }
 }
 

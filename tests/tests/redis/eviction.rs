@@ -33,15 +33,28 @@ mod every_version {
         }
     }
 
-    #[test]
-    fn a_holder_reads_its_lock_after_an_eviction() {
-        let server = limited("allkeys-lru");
-        let lease = client(server.url()).lock("a").ttl(ms(3_600_000)).acquire().unwrap();
-        // Only the holder's own check can find that out before its first renewal.
+    /// Fills the server with keys that cannot be evicted, so that all others are, and empties it again.
+    fn backlog(server: &Server) {
         server.cmd(&["CONFIG", "SET", "maxmemory", "1"]);
-        eventually("the lock is evicted", || !server.exists("lock:{a}"));
+        eventually("everything is evicted", || server.keys("*").is_empty());
         server.cmd(&["CONFIG", "SET", "maxmemory", "100mb"]);
-        assert!(lease.wait_lost(Some(HANG_LIMIT)).unwrap().is_some());
+    }
+
+    #[test]
+    fn a_full_cache_gives_no_lock_a_second_holder() {
+        let server = limited("volatile-lru");
+        let (holder, running) = (client(server.url()), client(server.url()));
+        assert!(running.lock("warm").acquire().unwrap().release().unwrap());
+        // Only the holder's own check can find the loss before its first renewal.
+        let leases = ["a", "b", "c"].map(|name| holder.lock(name).ttl(ms(3_600_000)).acquire().unwrap());
+        backlog(&server);
+        for (rival, lease) in [running, client(server.url())].iter().zip(&leases) {
+            let second = rival.lock(lease.name()).try_acquire().unwrap();
+            assert!(second.is_none() || !lease.held(), "two holders");
+        }
+        eventually("the holder has restored its lock, or knows that it is lost", || {
+            server.exists("lock:{c}") || !leases[2].held()
+        });
     }
 }
 

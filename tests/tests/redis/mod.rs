@@ -2,9 +2,11 @@
 
 mod acl;
 mod cluster;
+mod default_replicas;
 mod eviction;
 mod failover;
 mod fast_paths;
+mod grace_record;
 mod handshake;
 mod long_ttl;
 mod memory;

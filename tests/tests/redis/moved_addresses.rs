@@ -189,7 +189,7 @@ mod slow {
         eventually("it has learned the others", || old_set.0[1..].iter().all(is_polled));
         old.kill();
         name[0].route_to(&new_set.0[0]);
-        within_limit("the client has moved", || !new.keys("lock:client:*").is_empty());
+        within_limit("the client has moved", || !new.keys("lock:client:[0-9a-f]*").is_empty());
         assert_eq!(moves(&server), 1);
     }
 
@@ -229,7 +229,7 @@ mod slow {
         };
         let _ = write("during", &|| {
             name.route_to(&new);
-            within_limit("the client has moved", || !new.keys("lock:client:*").is_empty());
+            within_limit("the client has moved", || !new.keys("lock:client:[0-9a-f]*").is_empty());
         });
         write("after", &|| ()).unwrap();
         assert!(new.exists("after") && !old.exists("after"));

@@ -342,7 +342,7 @@ mod slow {
         proxy.swallow();
         sentinel.cmd(&["SENTINEL", "REMOVE", "mymaster"]);
         sentinel.cmd(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &new.address().port().to_string(), "1"]);
-        eventually("the client has moved", || !new.keys("lock:client:*").is_empty());
+        eventually("the client has moved", || !new.keys("lock:client:[0-9a-f]*").is_empty());
     }
 }
 

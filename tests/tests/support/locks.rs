@@ -39,7 +39,7 @@ pub fn wait_until_connected(client: &Client) {
 
 /// Returns the keys of the client registrations.
 pub fn registrations(server: &Server) -> Vec<String> {
-    server.keys("lock:client:*").into_iter().filter(|key| !key.starts_with("lock:client:servers:")).collect()
+    server.keys("lock:client:[0-9a-f]*")
 }
 
 pub fn connected_client(urls: &[String]) -> Client {

@@ -88,7 +88,7 @@ fn all_keys_of_a_lock_are_in_one_slot() {
     eventually("the client is registered", || info().holder.unwrap().pid == Some(std::process::id()));
     drop(lease);
     client.close(ms(0)).unwrap();
-    let registered = || cluster.0.iter().flat_map(|node| node.keys("lock:client:*")).count();
+    let registered = || cluster.0.iter().flat_map(|node| node.keys("lock:client:[0-9a-f]*")).count();
     eventually("it is not registered any more", || registered() == 0);
 }
 

@@ -81,7 +81,7 @@ impl Replication {
 
     fn touched_key(&self) -> String {
         let slot = self.state.locked().slot;
-        format!("{}boot:{{{}}}:wait", self.settings.prefix, slot.map(tag_in_slot).unwrap_or_default())
+        format!("{}client:wait:{{{}}}", self.settings.prefix, slot.map(tag_in_slot).unwrap_or_default())
     }
 
     async fn on_error(&self, error: BackendError) -> Result<Confirmation, BackendError> {

@@ -39,10 +39,11 @@ impl Inner {
             && !matches!(self.route.address.location, Location::Memory(_))
     }
 
+    /// The key is under `client:`, which no version lists as a lock.
     fn record_key(&self, slot: Option<u16>) -> String {
         match slot {
-            Some(slot) => format!("{}boot:{{{}}}:grace", self.settings.prefix, tag_in_slot(slot)),
-            None => format!("{}boot:grace", self.settings.prefix),
+            Some(slot) => format!("{}client:grace:{{{}}}", self.settings.prefix, tag_in_slot(slot)),
+            None => format!("{}client:grace", self.settings.prefix),
         }
     }
 
