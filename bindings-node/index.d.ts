@@ -38,7 +38,10 @@ export interface ClientOptions {
    * servers that evict held locks.
    */
   restartGuard?: boolean | null | undefined
-  /** How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0. */
+  /**
+   * How many replicas must confirm a grant or an update. Not available on a quorum. 0 waits for none.
+   * Default: those that the primary has, without one that is lost.
+   */
   confirmReplicas?: number | null | undefined
   /**
    * How long a fencing token is retained beyond the TTL, and therefore how far a server's clock may be set back. From `maxTtl` to

@@ -633,7 +633,8 @@ typedef struct quorlock_client_options {
      */
     uint32_t restart_guard;
     /**
-     * How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0.
+     * How many replicas must confirm a grant or an update. Not available on a quorum. 0 waits for none. Default: those that the primary
+     * has, without one that is lost.
      */
     uint32_t confirm_replicas;
     /**

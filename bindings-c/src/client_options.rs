@@ -44,7 +44,8 @@ pub struct quorlock_client_options {
     /// default, a quorum is guarded against a minority restarting, and a single server is not guarded. 0 also accepts servers
     /// that evict held locks.
     pub restart_guard: u32,
-    /// How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0.
+    /// How many replicas must confirm a grant or an update. Not available on a quorum. 0 waits for none. Default: those that the primary
+    /// has, without one that is lost.
     pub confirm_replicas: u32,
     /// How long a fencing token is retained beyond the TTL, and so how far a server's clock may be set back.
     /// Default: 1 h, or `max_ttl_ms` if that is longer.

@@ -41,7 +41,7 @@ pub(crate) struct ServerFlags {
     /// The restart_guard of your programs: whether a restarted server grants no locks for max_ttl [env: QUORLOCK_RESTART_GUARD]
     #[arg(long, value_name = "true|false")]
     restart_guard: Option<String>,
-    /// How many replicas must confirm a grant or a renewal [default: 0] [env: QUORLOCK_CONFIRM_REPLICAS]
+    /// How many replicas must confirm a grant or a renewal [default: all that respond] [env: QUORLOCK_CONFIRM_REPLICAS]
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     confirm_replicas: Option<String>,
     /// The fraction of the TTL reserved for clock drift [default: 0.01] [env: QUORLOCK_DRIFT]

@@ -118,8 +118,8 @@ class BaseClient(ProcessBound):
         restart_guard: If True, a restarted server does not vote until any lock that it forgot has expired. If False, it
             votes immediately. By default, a quorum is guarded against a minority restarting, and a single server is not
             guarded. False also accepts servers that evict held locks.
-        confirm_replicas: How many replicas must confirm an acquire or renewal. Defaults to 0. Not available on a
-            quorum.
+        confirm_replicas: How many replicas must confirm a grant or an update. 0 waits for none. Defaults to those that
+            the primary has, without one that is lost. Not available on a quorum.
         ca_file: The certificates to trust for TLS instead of the system's, as a path or PEM content.
         client_cert: The client certificate, as a path or PEM content. It may include the key.
         client_key: The client certificate's private key, as a path or PEM content.

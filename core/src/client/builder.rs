@@ -81,7 +81,8 @@ macro_rules! option_setters {
             self
         }
 
-        /// Sets how many replicas must confirm an acquire or renewal. Defaults to 0. Not available on a quorum.
+        /// Sets how many replicas must confirm a grant or an update. 0 waits for none. Defaults to those that the primary has, without
+        /// one that is lost. Not available on a quorum.
         pub fn confirm_replicas(mut self, confirm_replicas: u32) -> Self {
             self.options.confirm_replicas = Some(confirm_replicas);
             self

@@ -108,7 +108,10 @@ public final class ClientBuilder {
         return this;
     }
 
-    /** Sets how many Redis replicas must confirm an acquire or renewal. Defaults to 0. */
+    /**
+     * Sets how many Redis replicas must confirm a grant or an update. 0 waits for none. Defaults to those that the primary has, without
+     * one that is lost.
+     */
     public ClientBuilder confirmReplicas(int confirmReplicas) {
         this.confirmReplicas = confirmReplicas;
         return this;
