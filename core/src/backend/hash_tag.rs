@@ -23,6 +23,11 @@ fn crc16(bytes: &[u8]) -> u16 {
 
 /// Returns a short alphanumeric hash tag in this slot. Stored keys contain it, so the result must never change.
 pub(crate) fn tag_in_slot(slot: u16) -> String {
+    key_in_slot("", slot)
+}
+
+/// Extends `prefix`, which has no braces, to a key in this slot. It has no hash tag, so no client takes it for a lock.
+pub(crate) fn key_in_slot(prefix: &str, slot: u16) -> String {
     // Running the CRC backwards gives the two bytes that lead from any start to the slot. Try starts until both are alphanumeric.
     let unshift = |crc: u16, _| if crc & 1 == 0 { crc >> 1 } else { ((crc ^ POLYNOMIAL) >> 1) | 0x8000 };
     let target = (0..16).fold(slot, unshift);
@@ -30,7 +35,7 @@ pub(crate) fn tag_in_slot(slot: u16) -> String {
         let end = (crc16(start.as_bytes()) ^ target).to_be_bytes();
         end.iter().all(u8::is_ascii_alphanumeric).then(|| start.chars().chain(end.map(char::from)).collect())
     };
-    (0..u32::MAX).map(|start| start.to_string()).find_map(complete).expect("every slot has a tag")
+    (0..u32::MAX).map(|start| format!("{prefix}{start}")).find_map(complete).expect("every slot has a tag")
 }
 
 #[cfg(test)]
@@ -50,6 +55,7 @@ mod tests {
     fn every_slot_has_a_tag() {
         for slot in 0..16384 {
             assert_eq!(hash_slot(format!("a{{{}}}", tag_in_slot(slot))), slot);
+            assert_eq!(hash_slot(key_in_slot("lock:ü:", slot)), slot);
         }
     }
 }

@@ -117,9 +117,7 @@ impl Replication {
         let (was_running, is_fixed) = {
             let mut state = self.state.locked();
             state.waiters.push(waiter);
-            if state.is_cluster && state.slot.is_none() {
-                state.slot = Some(hash_slot(key));
-            }
+            state.key.get_or_insert_with(|| self.key_in(hash_slot(key)));
             (std::mem::replace(&mut state.is_running, true), state.policy.is_fixed)
         };
         if !was_running {

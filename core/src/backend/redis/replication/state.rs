@@ -45,8 +45,8 @@ pub(super) struct State {
     /// Whether a task runs the batches.
     pub is_running: bool,
     pub has_written: bool,
-    /// A cluster slot that the primary serves, as far as is known.
-    pub slot: Option<u16>,
+    /// The key that is written before WAIT. The primary serves its cluster slot, as far as is known.
+    pub key: Option<String>,
     /// How many replicas have confirmed the current batch.
     pub confirmed: usize,
     /// Whether the sentinels or the cluster have vouched for the primary since a confirmation became overdue.
@@ -78,7 +78,7 @@ impl Replication {
             waiters: Vec::new(),
             is_running: false,
             has_written: false,
-            slot: None,
+            key: None,
             confirmed: 0,
             is_vouched_for: false,
             connected_at: Some(Instant::now()),

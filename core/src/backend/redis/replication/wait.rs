@@ -2,7 +2,7 @@
 
 use super::policy::PROMPT;
 use super::state::Replication;
-use crate::backend::hash_tag::tag_in_slot;
+use crate::backend::hash_tag::key_in_slot;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::errors::{classify, connection_lost};
@@ -42,7 +42,8 @@ impl Replication {
             commands.cmd("INFO").arg("server");
         }
         if is_first {
-            commands.add_command(Call::new(&TOUCH, [self.touched_key()]).with_source());
+            let key = self.state.locked().key.clone().unwrap_or_else(|| self.key_in(0));
+            commands.add_command(Call::new(&TOUCH, [key]).with_source());
         }
         commands.cmd("WAIT").arg(count).arg(PROMPT.as_millis()).cmd("TIME");
         // An idle server looks for timeouts only ten times a second.
@@ -79,9 +80,8 @@ impl Replication {
         self.pool.take(self.route.process, &self.timeouts, self.timeouts.request(), false, dial).await
     }
 
-    fn touched_key(&self) -> String {
-        let slot = self.state.locked().slot;
-        format!("{}client:wait:{{{}}}", self.settings.prefix, slot.map(tag_in_slot).unwrap_or_default())
+    pub(super) fn key_in(&self, slot: u16) -> String {
+        key_in_slot(&format!("{}client:wait:", self.settings.prefix), slot)
     }
 
     async fn on_error(&self, error: BackendError) -> Result<Confirmation, BackendError> {
@@ -89,7 +89,7 @@ impl Replication {
             let server = self.server();
             let view = ClusterView::read(&self.connection, &self.route.risks, &server);
             let slot = within(self.timeouts.request(), view).await.ok().and_then(|view| view.own_slot());
-            self.state.locked().slot = slot;
+            self.state.locked().key = slot.map(|slot| self.key_in(slot));
         } else if !error.is_temporary() && error.code != "UNBLOCKED" {
             return Err(error);
         }

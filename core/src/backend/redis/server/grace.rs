@@ -6,7 +6,7 @@
 
 use super::grace_state::Phase;
 use super::state::{Inner, Session};
-use crate::backend::hash_tag::tag_in_slot;
+use crate::backend::hash_tag::key_in_slot;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::errors::send_command;
 use crate::backend::redis::info::{self, Info};
@@ -39,12 +39,9 @@ impl Inner {
             && !matches!(self.route.address.location, Location::Memory(_))
     }
 
-    /// The key is under `client:`, which no version lists as a lock.
     fn record_key(&self, slot: Option<u16>) -> String {
-        match slot {
-            Some(slot) => format!("{}client:grace:{{{}}}", self.settings.prefix, tag_in_slot(slot)),
-            None => format!("{}client:grace", self.settings.prefix),
-        }
+        let key = format!("{}client:grace", self.settings.prefix);
+        slot.map(|slot| key_in_slot(&format!("{key}:"), slot)).unwrap_or(key)
     }
 
     /// Reads the record of a server that is not known to be a cluster node.
