@@ -61,7 +61,12 @@ impl PlainBlock {
         self.0.extended(Duration::from_millis(ms), replaces);
     }
 
-    fn check(&self) {
-        self.0.check();
+    fn check(&self) -> Call {
+        let check = self.0.check();
+        let check = async move {
+            check.await;
+            Ok(())
+        };
+        Call::new(check, |py, ()| Ok(py.None()))
     }
 }

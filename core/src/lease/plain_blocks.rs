@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// How often the locks are checked, as a lease with the default TTL is. One that was deleted or expired must not be restored later.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause before a failed check is repeated. It fails at once while the client has no connection.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The running blocks of one client, by owner token.
 #[derive(Default)]
@@ -71,12 +73,13 @@ impl PlainBlocks {
     /// Restores each lock that the client's only server may have lost in a restart or a failover. Forgets those that are gone otherwise.
     pub(crate) async fn check(&self, client: &ClientContext) {
         let tokens: Vec<_> = self.blocks.locked().keys().cloned().collect();
-        join_all(tokens.iter().map(|token| self.check_one(client, token))).await;
+        join_all(tokens.iter().map(|token| self.check_one(client, token, Duration::ZERO))).await;
     }
 
-    /// Like [`PlainBlocks::check`], for one block.
-    pub(crate) async fn check_one(&self, client: &ClientContext, token: &str) {
+    /// Like [`PlainBlocks::check`], for one block. A check that fails is repeated for up to `patience`.
+    pub(crate) async fn check_one(&self, client: &ClientContext, token: &str, patience: Duration) {
         let [backend] = &client.backends[..] else { return };
+        let gives_up = client.clock.now() + patience;
         while !client.is_closed() {
             let now = client.clock.now();
             let block = self.blocks.locked().get(token).cloned();
@@ -85,8 +88,15 @@ impl PlainBlocks {
             let has_restarted = || backend.connection().restarted_at() > confirmed_at;
             if !has_restarted() {
                 let ownership = backend.check(grant).await;
-                // The reply may come from a server that has restarted meanwhile, which starts another check.
-                if ownership == Ok(Ownership::NotHeld) && !has_restarted() {
+                // The reply may come from a server that has restarted meanwhile.
+                if has_restarted() {
+                    continue;
+                }
+                if ownership.as_ref().is_err_and(|error| !error.permanent) && client.clock.now() < gives_up {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                    continue;
+                }
+                if ownership == Ok(Ownership::NotHeld) {
                     self.leave(token, &keys);
                 }
                 return;

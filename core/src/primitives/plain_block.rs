@@ -8,6 +8,10 @@ use crate::options::MAX_DURATION;
 use crate::runtime::{ProcessLocal, clock::Moment};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::{sync::oneshot, time::Instant};
+
+/// How long a program waits for its lock to be restored. After the grace period, a rival may have it.
+const MAX_CHECK_TIME: Duration = Duration::from_secs(2);
 
 /// Keeps a drop-in's lock from being forgotten in a restart or a failover, until it is released or this is dropped. It never renews the lock.
 pub struct PlainBlock {
@@ -39,11 +43,20 @@ impl PlainBlock {
         }
     }
 
-    /// Checks the lock in the background, because the program has found it missing. Unless a restart explains that, it never returns.
-    pub fn check(&self) {
-        if self.client.is_current() {
-            let (client, token) = (self.client.clone(), self.token.clone());
-            self.client.process.spawn(async move { client.plain_blocks.check_one(&client, &token).await });
+    /// Checks the lock, because the program has found it missing. It is restored if a restart explains that, and otherwise never returns.
+    /// The future ends with the check, or after `MAX_CHECK_TIME`. The check continues without it.
+    pub fn check(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (client, token, (done, ended)) = (self.client.clone(), self.token.clone(), oneshot::channel::<()>());
+        let process = client.is_current().then_some(client.process);
+        if let Some(process) = process {
+            process.spawn(
+                async move { (client.plain_blocks.check_one(&client, &token, MAX_CHECK_TIME).await, drop(done)) },
+            );
+        }
+        async move {
+            if let Some(process) = process {
+                process.timeout_at(Instant::now() + MAX_CHECK_TIME, ended).await;
+            }
         }
     }
 }

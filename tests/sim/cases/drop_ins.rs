@@ -368,13 +368,16 @@ fn a_check_forgets_a_deleted_lock_but_not_one_that_a_restart_has_lost() {
         for delay in 0..20 {
             server(0).restart_empty();
             advance(ms(delay)).await;
-            block.check();
-            takes(0..=200, until(|| server(0).has("a"))).await;
+            takes(0..=200, block.check()).await;
+            assert!(server(0).has("a"));
             advance(secs(3)).await;
         }
+        server(0).stop(ms(500));
+        advance(ms(100)).await;
+        takes(400..=460, block.check()).await;
+        advance(secs(3)).await;
         server(0).delete("a");
-        block.check();
-        advance(ms(10)).await;
+        block.check().await;
         server(0).restart_empty();
         advance(secs(5)).await;
         assert!(!server(0).has("a"));

@@ -11,7 +11,8 @@ lock is restored after a restart or a failover while its `with` block runs.
 import contextlib
 import inspect
 import math
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
 from typing import Any, Literal, Self, cast
 
 import redis.asyncio.lock
@@ -75,12 +76,6 @@ class _Ours:
         if (block := getattr(self.local, "block", None)) is not None:
             block.extended(max(int(seconds * 1000), 0), bool(replaces))
 
-    def _checked(self, is_owned: bool) -> bool:
-        """A lock that the program has seen as deleted must not return at a later restart."""
-        if not is_owned and (block := getattr(self.local, "block", None)) is not None:
-            block.check()
-        return is_owned
-
     def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
         self.local.grant = self.local.block = None
         plain, token = self._plain(client, 1, 1), self._bytes(token)  # retries for at least 1 s
@@ -129,15 +124,29 @@ class Lock(_Ours, redis.lock.Lock):
         return True
 
     def owned(self) -> bool:
-        return self._checked(super().owned())
+        return super().owned() or (self._check_block() and super().owned())
+
+    def _check_block(self) -> bool:
+        """The program has found its lock missing, perhaps just after a restart. Returns whether it may be back now."""
+        if (block := getattr(self.local, "block", None)) is not None:
+            block.check().wait()
+        return block is not None
+
+    def _retrying(self, extend: Callable[[], Literal[True]]) -> Literal[True]:
+        try:
+            return extend()
+        except exceptions.LockNotOwnedError:
+            if not self._check_block():
+                raise
+        return extend()
 
     def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
-        extended = super().do_extend(additional_time, replace_ttl)
+        extended = self._retrying(partial(super().do_extend, additional_time, replace_ttl))
         self._extended(additional_time, replace_ttl)
         return extended
 
     def do_reacquire(self) -> Literal[True]:
-        extended = super().do_reacquire()
+        extended = self._retrying(super().do_reacquire)
         self._extended(self.timeout, True)
         return extended
 
@@ -173,15 +182,28 @@ class AsyncLock(_Ours, redis.asyncio.lock.Lock):
         return True
 
     async def owned(self) -> bool:
-        return self._checked(await super().owned())
+        return await super().owned() or (await self._check_block() and await super().owned())
+
+    async def _check_block(self) -> bool:
+        if (block := getattr(self.local, "block", None)) is not None:
+            await run(block.check())
+        return block is not None
+
+    async def _retrying(self, extend: Callable[[], Awaitable[Literal[True]]]) -> Literal[True]:
+        try:
+            return await extend()
+        except exceptions.LockNotOwnedError:
+            if not await self._check_block():
+                raise
+        return await extend()
 
     async def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
-        extended = await super().do_extend(additional_time, replace_ttl)
+        extended = await self._retrying(partial(super().do_extend, additional_time, replace_ttl))
         self._extended(additional_time, replace_ttl)
         return extended
 
     async def do_reacquire(self) -> Literal[True]:
-        extended = await super().do_reacquire()
+        extended = await self._retrying(super().do_reacquire)
         self._extended(self.timeout, True)
         return extended
 
