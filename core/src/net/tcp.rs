@@ -3,6 +3,7 @@
 use crate::error::backend::BackendError;
 use crate::runtime::sys;
 use futures_util::StreamExt;
+use futures_util::future::select_all;
 use futures_util::stream::FuturesUnordered;
 use std::io;
 use std::net::SocketAddr;
@@ -14,6 +15,9 @@ use tokio::time::{sleep, timeout};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an attempt runs alone before the next one starts too.
 pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+/// The same for attempts on one address that has been silent.
+const EAGER_DELAY: Duration = Duration::from_millis(100);
+const TIMED_OUT: &str = "no connection within 1000 ms";
 const REFUSED: &str = "connection refused";
 
 /// Starts `attempts` at intervals, and returns the first success or else the last error. The other attempts are dropped.
@@ -43,8 +47,23 @@ pub(crate) async fn connect_to(address: SocketAddr) -> Result<TcpStream, Backend
     };
     match timeout(CONNECT_TIMEOUT, connect).await {
         Ok(result) => result.map_err(|error| connect_error(&error)),
-        Err(_) => Err(BackendError::not_sent(format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis()))),
+        Err(_) => Err(BackendError::not_sent(TIMED_OUT)),
     }
+}
+
+/// Like [`connect_to`], but notices at once when a silent host returns. The system would repeat its request only after a second.
+pub(crate) async fn connect_eagerly(address: SocketAddr) -> Result<TcpStream, BackendError> {
+    let attempt = async |number: u32| {
+        sleep(EAGER_DELAY * number).await;
+        connect_to(address).await
+    };
+    let count = (CONNECT_TIMEOUT.as_millis() / EAGER_DELAY.as_millis()) as u32;
+    select_all((0..count).map(|number| Box::pin(attempt(number)))).await.0
+}
+
+/// Whether a connection attempt got no answer at all.
+pub(crate) fn is_silent(error: &BackendError) -> bool {
+    error.cause == TIMED_OUT
 }
 
 /// Converts the I/O error of a connection attempt.
@@ -93,6 +112,16 @@ mod tests {
             backlog.push(stream.unwrap());
         }
         (address, (listener, backlog))
+    }
+
+    /// A single attempt would time out before the system repeats it.
+    #[tokio::test]
+    async fn an_eager_attempt_notices_when_a_silent_host_answers() {
+        let (address, guard) = silent().await;
+        assert!(is_silent(&connect_eagerly(address).await.unwrap_err()));
+        let returns = async { (sleep(EAGER_DELAY / 2).await, drop(guard)) };
+        let (result, _) = tokio::join!(connect_eagerly(address), returns);
+        assert!(is_refused(&result.unwrap_err()));
     }
 
     #[tokio::test]

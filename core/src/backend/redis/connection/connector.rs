@@ -19,7 +19,8 @@ use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, RedisConnectionInfo, Value};
 use std::convert::Infallible;
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout};
@@ -83,6 +84,8 @@ pub(crate) struct Connector {
     pub pushes: Arc<Pushes>,
     /// The sentinel at this address has last answered without a login.
     pub is_open: AtomicBool,
+    /// A holder waits for this address, which has been silent.
+    pub is_awaited: AtomicBool,
 }
 
 impl std::ops::Deref for Connector {
@@ -95,8 +98,8 @@ impl std::ops::Deref for Connector {
 
 impl Connector {
     pub(crate) fn new(endpoint: Endpoint, on_message: OnMessage) -> Connector {
-        let (resolver, certificate_names, pushes, is_open) = Default::default();
-        Connector { endpoint, resolver, certificate_names, on_message, pushes, is_open }
+        let (resolver, certificate_names, pushes, is_open, is_awaited) = Default::default();
+        Connector { endpoint, resolver, certificate_names, on_message, pushes, is_open, is_awaited }
     }
 
     /// Returns a connector for another address, with the same TLS configuration and message handler.
@@ -157,7 +160,11 @@ impl Connector {
         #[cfg_attr(not(feature = "_tls"), expect(unused_variables))] name: &str,
         peer: &Peer,
     ) -> Attempt {
-        let stream = tcp::connect_to(peer.address.ok_or_else(unknown_address)?).await?;
+        let address = peer.address.ok_or_else(unknown_address)?;
+        let stream = match self.is_awaited.load(Ordering::Relaxed) {
+            true => tcp::connect_eagerly(address).await?,
+            false => tcp::connect_to(address).await?,
+        };
         peer.take_turn().await;
         let stream = self.process.reactor.sockets.tcp(stream).map_err(|error| tcp::connect_error(&error))?;
         #[cfg(feature = "_tls")]

@@ -29,7 +29,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest delay between a holder's dials. It must be back within the grace period of a server that looks new.
 const HOLDER_REDIAL: Duration = Duration::from_millis(150);
 /// The same if nothing listens at the address, so that a dial costs no server anything.
-const HOLDER_REDIAL_IF_REFUSED: Duration = Duration::from_millis(50);
+const HOLDER_REDIAL_IF_ABSENT: Duration = Duration::from_millis(50);
 /// The longest time for which a new connection that has answered waits for the old one to answer too.
 const OLD_CONNECTION_HEAD_START: Duration = Duration::from_millis(50);
 
@@ -59,16 +59,19 @@ impl Transport for &Arc<Inner> {
     /// Redis locks no account, so a refused login needs no long backoff.
     async fn pause(&mut self, error: BackendError, backoff: Duration) {
         self.guard.on_dial_failed(&error);
-        let longest = match tcp::is_refused(&error) {
-            _ if !self.settings.one_url || !self.client.holds_leases() => backoff,
-            true => HOLDER_REDIAL_IF_REFUSED,
-            false => HOLDER_REDIAL,
+        let is_holder = self.settings.one_url && self.client.holds_leases();
+        self.route.is_awaited.store(is_holder && tcp::is_silent(&error), Ordering::Relaxed);
+        let longest = match is_holder {
+            false => backoff,
+            true if tcp::is_refused(&error) || tcp::is_silent(&error) => HOLDER_REDIAL_IF_ABSENT,
+            true => HOLDER_REDIAL,
         };
         sleep(if error.permanent { PROBE_INTERVAL } else { backoff.min(longest) }).await;
     }
 
     /// Uses this connection and its replacements until one breaks or the link is closed.
     async fn serve(&mut self, mut connected: Identified) {
+        self.route.is_awaited.store(false, Ordering::Relaxed);
         loop {
             let (Connected { connection, driver, protocol, round_trip }, standing) = connected;
             self.timeouts.set_round_trip(round_trip);
