@@ -77,6 +77,21 @@ fn a_holder_checks_its_lock_every_second_only_while_the_server_evicts() {
 }
 
 #[test]
+fn a_holder_uses_its_lock_while_the_cache_fills_up() {
+    case(Single, async || {
+        set_policy("allkeys-lru", 0);
+        let client = client().await;
+        let _lease = client.lock("a").ttl(secs(600)).acquire().await.unwrap();
+        let start = now();
+        for (percent, checks) in [(9, 0), (45, 1), (49, 1), (95, 2)] {
+            server(0).report_memory(percent);
+            advance(secs(3)).await;
+            assert_eq!(scripts_after(server(0), start).len(), checks, "checks at {percent}%");
+        }
+    });
+}
+
+#[test]
 fn a_holder_learns_of_an_evicted_lock_within_a_second() {
     cases(ONE_AND_THREE, async || {
         set_policy("volatile-lru", 0);

@@ -71,14 +71,16 @@ fn a_client_that_is_cut_off_with_the_primary_gets_no_lock() {
 /// The replica's connection is reset, so it is gone before the client can know that the sentinels are unreachable.
 #[test]
 fn a_replica_that_leaves_together_with_the_sentinels_is_not_given_up() {
-    case(Sentinels, async || {
-        let client = running_client(ALL_HOSTS).await;
-        advance(ms(4_900)).await;
-        server(1).stop(FOREVER);
-        other_sentinels().into_iter().for_each(|sentinel| client.partition_from(sentinel, FOREVER));
-        advance(secs(60)).await;
-        assert_fails(Unavailable, acquire(&client, "a", NO_WAIT).await);
-    });
+    for (age, pause) in [(100, 0), (4_900, 0), (4_900, 60)] {
+        case(Sentinels, async || {
+            let client = running_client(ALL_HOSTS).await;
+            advance(ms(age)).await;
+            server(1).stop(FOREVER);
+            other_sentinels().into_iter().for_each(|sentinel| client.partition_from(sentinel, FOREVER));
+            advance(secs(pause)).await;
+            assert_fails(Unavailable, acquire(&client, "a", NO_WAIT).await);
+        });
+    }
 }
 
 #[test]
@@ -109,6 +111,16 @@ fn slow_sentinels_still_vouch_for_the_primary() {
             }
         });
     }
+}
+
+#[test]
+fn slow_sentinels_do_not_count_as_unreachable() {
+    case(Sentinels, async || {
+        let client = running_client(ALL_HOSTS).await;
+        other_sentinels().into_iter().for_each(|sentinel| client.delay(sentinel, ms(480)));
+        advance(secs(300)).await;
+        assert_eq!(warned("cannot reach the sentinels"), 0, "slow is not unreachable");
+    });
 }
 
 /// The other sentinels need seven messages to answer.

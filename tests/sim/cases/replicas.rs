@@ -4,6 +4,7 @@ use crate::support::*;
 use quorlock::ErrorKind::Unavailable;
 use quorlock::{Outcome, Rate, Result};
 use quorlock_sim::case::*;
+use tokio::time::Instant;
 
 /// In each of them, server 0 is the primary for the hash tag `b`.
 const REPLICATED: [Servers; 3] = [DnsName, Sentinels, Cluster];
@@ -188,13 +189,30 @@ fn a_planned_failover_undoes_no_reported_write() {
 
 #[test]
 fn a_replica_that_returns_and_is_promoted_between_two_writes_is_awaited() {
+    for attached in [50, 300, 600, 900, 1600] {
+        case(Sentinels, async move || {
+            let client = running_client().await;
+            server(1).stop(secs(5));
+            let returns = Instant::now() + secs(5);
+            sell(&client).await.unwrap();
+            advance(returns + ms(attached) - Instant::now()).await;
+            server(0).begin_planned_failover();
+            advance(ms(100)).await;
+            assert_fails(Unavailable, sell(&client).await);
+        });
+    }
+}
+
+#[test]
+fn an_idle_client_awaits_a_replica_that_has_returned() {
     case(Sentinels, async || {
         let client = running_client().await;
         server(1).stop(secs(5));
         sell(&client).await.unwrap();
-        advance(ms(6_600)).await;
-        server(0).begin_planned_failover();
-        assert_fails(Unavailable, sell(&client).await);
+        advance(secs(8)).await;
+        server(0).delay_replica(ms(20));
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
     });
 }
 

@@ -47,6 +47,7 @@ pub struct Node {
     pub denied: Vec<Vec<Bytes>>,
     /// Its `maxmemory-policy`, if it has a memory limit, and how many keys it reports as evicted.
     pub eviction: Option<(&'static str, u64)>,
+    pub used_percent: u8,
     /// In a scripted case: the time and the name of each command or script that it has run.
     pub commands: Vec<(Us, String)>,
 }
@@ -86,6 +87,7 @@ impl Node {
                 last_sent,
                 denied: Vec::new(),
                 eviction: None,
+                used_percent: 0,
                 commands: Vec::new(),
             }
         };
@@ -206,8 +208,14 @@ impl World {
         let (offset, acknowledged) =
             (engine.keyspace.writes + 1, self.nodes[node].replicated.map_or(0, |writes| writes + 1));
         let line = |lag| format!("slave0:ip=n{},port=6379,state=online,offset={acknowledged},lag={lag}\n", node ^ 1);
-        let replica = format!("{}master_repl_offset:{offset}\n", lag.map(line).unwrap_or_default());
-        let memory = |(policy, count)| format!("maxmemory:1\nmaxmemory_policy:{policy}\nevicted_keys:{count}\n");
+        // Any number that changes with each start of the replica.
+        let syncs = replica.map_or(0, |it| if it.started <= now() { it.started } else { 0 });
+        let listed = lag.map(line).unwrap_or_default();
+        let replica = format!("{listed}master_repl_offset:{offset}\nsync_full:1\nsync_partial_ok:{syncs}\n");
+        let used = self.nodes[node].used_percent;
+        let memory = |(policy, count)| {
+            format!("maxmemory:100\nused_memory:{used}\nmaxmemory_policy:{policy}\nevicted_keys:{count}\n")
+        };
         let memory = self.nodes[node].eviction.map(memory).unwrap_or_default();
         Reply::text(format!(
             "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n{replica}{memory}\

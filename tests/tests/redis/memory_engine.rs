@@ -82,7 +82,7 @@ const BESIDE_A_LOCK: &[&str] = &[
     "read_job 3 x z y",
     "sync_job 3 x z y 0|$fence 0|$fence $ms 7+done|9007199254740991- $ms",
     "store_result 3 lock z w $token $ms done",
-    "confirm_replicas 1 fence",
+    "touch 1 w",
     "RPUSH lock|fence|label|queue|handoff|x|y|z|w wrong",
 ];
 

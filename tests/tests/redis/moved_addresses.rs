@@ -126,7 +126,7 @@ mod slow {
         assert_eq!(new.get("lock:{kept}"), old.get("lock:{kept}"));
         eventually("the overtaken holder is notified", || !taken.held());
         assert!(kept.held());
-        assert_eq!(warnings(&name), [MOVED]);
+        assert_eq!(warnings(&name), ["a replica is not responding: continuing without it", MOVED]);
         eventually("nothing is connected to the old primary", || old.clients().is_empty());
     }
 

@@ -212,7 +212,8 @@ pub(super) fn guarded(left: Duration) -> Verdict {
 }
 
 pub(super) fn connections(info: &Facts) -> Verdict {
-    checks::connections(&[("maxclients", info.get("maxclients")?, info.get("connected_clients")?)], 1)
+    let for_wait = i64::from(info.get::<u32>("connected_slaves").is_ok_and(|replicas| replicas > 0));
+    checks::connections(&[("maxclients", info.get("maxclients")?, info.get("connected_clients")?)], 1 + for_wait)
 }
 
 #[cfg(test)]

@@ -60,10 +60,17 @@ pub(super) async fn fetch(connection: &MultiplexedConnection) -> Result<Info, Ba
     read_sections(connection, &["server", "replication", "memory"]).await
 }
 
-/// Reads how many keys the server has evicted since its start.
-pub(super) async fn evicted_keys(connection: &MultiplexedConnection) -> Option<u64> {
-    let stats = send_command(connection.clone(), redis::cmd("INFO").arg("stats")).await.ok()?;
-    Facts(Ok(into_string(stats))).get("evicted_keys").ok()
+/// Reads how many keys the server has evicted since its start, and how many tenths of its memory limit it uses.
+pub(super) async fn memory_pressure(connection: &MultiplexedConnection) -> Option<(u64, u64)> {
+    let facts = Facts(Ok(read_text(connection, &["stats", "memory"]).await.ok()?));
+    let (used, limit) = (facts.get::<u64>("used_memory").unwrap_or(0), facts.get::<u64>("maxmemory").unwrap_or(0));
+    Some((facts.get("evicted_keys").ok()?, used.checked_div(limit / 10).unwrap_or(0)))
+}
+
+/// Reads how often replicas have connected to the server since its start.
+pub(super) async fn replica_syncs(connection: &MultiplexedConnection) -> Option<u64> {
+    let facts = Facts(Ok(read_text(connection, &["stats"]).await.ok()?));
+    facts.get::<u64>("sync_full").ok()?.checked_add(facts.get("sync_partial_ok").ok()?)
 }
 
 /// Reads the role and the mode. All fields are empty if the server does not report them.
@@ -72,10 +79,14 @@ pub(super) async fn fetch_role(connection: &MultiplexedConnection) -> Info {
 }
 
 async fn read_sections(connection: &MultiplexedConnection, sections: &[&str]) -> Result<Info, BackendError> {
+    Ok(parse(&read_text(connection, sections).await?))
+}
+
+async fn read_text(connection: &MultiplexedConnection, sections: &[&str]) -> Result<String, BackendError> {
     let read_one = |section| async move {
         send_command(connection.clone(), redis::cmd("INFO").arg(section)).await.map(into_string)
     };
-    Ok(parse(&try_join_all(sections.iter().map(read_one)).await?.concat()))
+    Ok(try_join_all(sections.iter().map(read_one)).await?.concat())
 }
 
 /// Envoy reports `redis_mode:cluster` whatever is behind it. Unlike a node, it reports no role, or cannot answer CLUSTER INFO.

@@ -11,6 +11,8 @@ pub(crate) struct ReplicaList {
     pub online: Vec<Replica>,
     /// The server's position in its stream of writes.
     pub offset: u64,
+    /// How many are connected, in any state.
+    pub connected: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +31,7 @@ impl ReplicaList {
         let lines: BTreeMap<_, _> =
             info.lines().filter_map(|line| line.strip_prefix("slave")?.split_once(':')).collect();
         ReplicaList {
+            connected: lines.values().filter(|fields| fields.contains("state=")).count(),
             online: lines.into_values().filter_map(Replica::parse).collect(),
             offset: offset.unwrap_or_default(),
         }
@@ -68,6 +71,6 @@ mod tests {
         );
         let addresses: Vec<_> = list.online.iter().map(|replica| &*replica.address).collect();
         assert_eq!(addresses, ["::1:7", "d:7"]);
-        assert_eq!((list.offset, list.reporting().count(), list.reached(10).count()), (14, 1, 1));
+        assert_eq!((list.offset, list.connected, list.reporting().count(), list.reached(10).count()), (14, 4, 1, 1));
     }
 }

@@ -146,6 +146,11 @@ impl Server {
         self.node(|node| node.eviction = Some((policy, evicted_keys)));
     }
 
+    /// Reports that this much of the memory limit is in use.
+    pub fn report_memory(self, percent: u8) {
+        self.node(|node| node.used_percent = percent);
+    }
+
     /// Runs a command immediately, as another program would. Its words are separated by spaces, and its name is in upper case.
     pub fn run(self, command: &str) -> Reply {
         let words: Vec<_> = command.split(' ').map(Vec::from).collect();

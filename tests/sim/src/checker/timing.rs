@@ -62,7 +62,10 @@ impl Trace<'_> {
         let delays = self.faults.iter().filter(|(began, it)| {
             it.kind == Kind::Delay && it.process == process && *began <= to && from <= began + 2 * it.lasts
         });
+        // An attempt on a primary that is cut off fails once its confirmation has been overdue for 6 s.
+        let overdue = if self.plan.waits_for_replicas() && !self.plan.confirm_replicas { 6 * SECOND } else { 0 };
         MAX_TIMEOUTS * delays.map(|(_, delay)| 2 * delay.lasts).fold(self.longest_timeout(), Us::max)
+            + overdue
             + self.plan.tolerance()
     }
 }

@@ -25,8 +25,8 @@ const MAX_FAILURES: u32 = 2;
 
 const CANNOT_WAIT: Risk = Risk::new(
     Check::Replication,
-    "cannot wait for the replicas: a failover may lose locks and updates; allow WAIT",
-    "allow WAIT",
+    "cannot wait for the replicas: a failover may lose locks and updates; allow WAIT, and leave room in maxclients for its connection",
+    "allow WAIT, and two connections for each client",
     "each grant and each update takes a round trip to the replicas",
 )
 .fenced();

@@ -37,10 +37,10 @@ impl Replication {
         self.list_if_old(now);
     }
 
-    /// Keeps the list current while the sentinels know a replica that is not awaited. It may return and be promoted between two writes.
+    /// Keeps the list current while the sentinels know a replica that is not awaited, so that it is awaited as soon as it returns.
     pub(crate) async fn watch_for_replicas(self: &Arc<Self>) {
         loop {
-            sleep(LIST_LIFETIME / 2).await;
+            sleep(LIST_LIFETIME).await;
             let known = self.route.sentinels.known_replicas();
             if known > self.state.locked().policy.awaited {
                 self.list_if_old(Instant::now());
@@ -49,8 +49,9 @@ impl Replication {
     }
 
     fn list_if_old(self: &Arc<Self>, now: Instant) {
+        let known = if self.has_sentinels() { self.route.sentinels.known_replicas() } else { 0 };
         let mut state = self.state.locked();
-        if state.is_listing || state.lacks_list || !state.policy.needs_list(now) {
+        if state.is_listing || state.lacks_list || !state.policy.needs_list(known, now) {
             return;
         }
         state.is_listing = true;

@@ -14,7 +14,7 @@ pub(super) const MAX_SILENCE: Duration = Duration::from_secs(2);
 const MAX_SLOW_BATCHES: u32 = 5;
 /// How old the list of replicas may be at a write.
 pub(super) const LIST_LIFETIME: Duration = Duration::from_secs(1);
-/// The same if only the list shows that a replica is gone, because no WAIT is sent for it.
+/// The same if a replica is not awaited, so that only the list shows its promotion.
 const UNAWAITED_LIST_LIFETIME: Duration = Duration::from_millis(100);
 /// The pause between two tries of a replica that is not awaited. It grows while WAIT fails.
 const TRIAL_BACKOFF: Backoff = Backoff::from_millis(1000, 60_000);
@@ -70,8 +70,14 @@ impl Policy {
         self.listed_at.is_some()
     }
 
-    pub(super) fn needs_list(&self, now: Instant) -> bool {
-        let lifetime = if self.expected > self.awaited { UNAWAITED_LIST_LIFETIME } else { LIST_LIFETIME };
+    /// How many replicas were reporting in the latest list.
+    pub(super) fn reporting(&self) -> usize {
+        self.list.reporting().count()
+    }
+
+    /// `known` is how many replicas the sentinels know.
+    pub(super) fn needs_list(&self, known: usize, now: Instant) -> bool {
+        let lifetime = if self.expected.max(known) > self.awaited { UNAWAITED_LIST_LIFETIME } else { LIST_LIFETIME };
         !self.is_fixed && self.listed_at.is_none_or(|at| now >= at + lifetime)
     }
 
@@ -174,7 +180,7 @@ mod tests {
     /// Each replica has an offset and a lag.
     fn list(replicas: &[(u64, u64)]) -> ReplicaList {
         let replica = |(n, &(offset, lag_s)): (usize, _)| Replica { address: format!("r{n}"), offset, lag_s };
-        ReplicaList { online: replicas.iter().enumerate().map(replica).collect(), offset: 9 }
+        ReplicaList { online: replicas.iter().enumerate().map(replica).collect(), offset: 9, connected: replicas.len() }
     }
 
     fn listed(replicas: &[(u64, u64)], known: usize) -> Policy {

@@ -9,6 +9,7 @@ use crate::net::adaptive_timeout::AdaptiveTimeout;
 use crate::net::url::Location;
 use crate::options::ClientSettings;
 use crate::runtime::sync::Locked;
+use futures_util::{FutureExt, future::OptionFuture};
 use redis::aio::MultiplexedConnection;
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, oneshot};
@@ -37,6 +38,8 @@ pub(super) struct State {
     pub replication_id: String,
     /// Its former ID at that time, which changes with each promotion.
     pub former_id: Option<String>,
+    /// Under Sentinel, how often replicas had connected at the latest list, and how many still were.
+    pub links: Option<(u64, usize)>,
     pub is_listing: bool,
     /// The server does not list its replicas to this client.
     pub lacks_list: bool,
@@ -73,6 +76,7 @@ impl Replication {
             is_cluster: false,
             replication_id: String::new(),
             former_id: None,
+            links: None,
             is_listing: true,
             lacks_list: false,
             waiters: Vec::new(),
@@ -100,7 +104,7 @@ impl Replication {
             let mut state = self.state.locked();
             (state.run_id, state.is_cluster) = ((!info.run_id.is_empty()).then(|| RunId::of(info)), info.is_cluster);
             drop(state);
-            self.record(info);
+            self.record(info, None, Instant::now());
         }
         self.end_listing();
     }
@@ -112,26 +116,33 @@ impl Replication {
 
     /// Reads the replicas on the shared connection.
     pub(super) async fn list(&self) -> Result<Info, BackendError> {
-        let info = match within(self.timeouts.request(), info::fetch_replication(&self.connection)).await {
-            Err(error) if error.permanent => Info::default(),
-            info => info?,
+        let (asked, connection) = (Instant::now(), &self.connection);
+        let syncs = OptionFuture::from(self.has_sentinels().then(|| info::replica_syncs(connection)));
+        let read = async { tokio::try_join!(info::fetch_replication(connection), syncs.map(Ok)) };
+        let (info, syncs) = match within(self.timeouts.request(), read).await {
+            Err(error) if error.permanent => Default::default(),
+            answers => answers?,
         };
-        self.record(&info);
+        self.record(&info, syncs.flatten(), asked);
         Ok(info)
     }
 
-    fn record(&self, info: &Info) {
+    fn record(&self, info: &Info, syncs: Option<u64>, asked: Instant) {
         let mut state = self.state.locked();
         state.lacks_list = info.role.is_empty();
         if info.role == "master" {
             state.replication_id.clone_from(&info.replication_id);
             state.former_id.clone_from(&info.former_replication_id);
+            let links = syncs.map(|syncs| (syncs, info.replicas.connected));
+            let have_links_changed = std::mem::replace(&mut state.links, links).is_some_and(|old| Some(old) != links);
             // Sentinels never forget a replica, so their number counts in full only during a failover.
             let known = match self.route.sentinels.known_replicas() {
                 known if self.route.sentinels.show_failover() => known,
-                known => known.min(usize::from(!state.policy.has_list())),
+                // A replica may have returned and been promoted between two lists.
+                known if have_links_changed || !state.policy.has_list() => known.min(state.policy.reporting() + 1),
+                _ => 0,
             };
-            state.policy.record_list(info.replicas.clone(), known, Instant::now());
+            state.policy.record_list(info.replicas.clone(), known, asked);
         }
     }
 

@@ -118,13 +118,14 @@ impl Inner {
         let (left, record) = match stored {
             Some(record) if min.is_zero() && is_over(&record, &term, info.time) => (Duration::ZERO, record),
             _ => {
-                let if_missing = if evicts && info::evicted_keys(connection).await > Some(0) {
-                    GRACE_PERIOD
-                } else if info.uptime <= JUST_STARTED {
-                    NEW_SERVER_GRACE_PERIOD
-                } else {
-                    Duration::ZERO
-                };
+                let if_missing =
+                    if evicts && info::memory_pressure(connection).await.is_some_and(|(evicted, _)| evicted > 0) {
+                        GRACE_PERIOD
+                    } else if info.uptime <= JUST_STARTED {
+                        NEW_SERVER_GRACE_PERIOD
+                    } else {
+                        Duration::ZERO
+                    };
                 if stored.is_none() && if_missing.is_zero() && grace.phase() == Phase::Unknown {
                     grace.set(Phase::Over);
                 }

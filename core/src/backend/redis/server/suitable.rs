@@ -33,18 +33,18 @@ impl Inner {
         suitability.check().map_err(|error| BackendError { maybe_applied: true, ..error })
     }
 
-    /// Makes the client check its leases whenever the server has evicted keys. That keeps their keys among the most recently used, and
-    /// notifies the holder of a lock that is gone. Runs for as long as the connection is in use.
+    /// Makes the client check its leases whenever the server has evicted keys, or is filling up. That keeps their keys among the most
+    /// recently used, and notifies the holder of a lock that is gone. Runs for as long as the connection is in use.
     pub(super) async fn watch_evictions(&self, session: &Session) {
-        let mut last_count = 0;
+        let mut last_pressure = (0, 0);
         loop {
             self.guard.suitability.until_evicting().await;
             sleep(EVICTION_INTERVAL.max(INTERVAL_PER_LEASE * self.client.lease_count())).await;
             // A lost record makes the holders check too, once they may restore their locks.
             if self.client.lease_count() > 0
-                && let Some(count) = info::evicted_keys(&session.connection).await
+                && let Some(pressure) = info::memory_pressure(&session.connection).await
                 && !self.has_lost_record(session).await
-                && count != std::mem::replace(&mut last_count, count)
+                && pressure != std::mem::replace(&mut last_pressure, pressure)
             {
                 self.client.server_changed();
             }
