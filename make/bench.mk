@@ -26,6 +26,11 @@ bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) test
 	BENCH_CACHE=$(TARGET)/bench-cache bench/run.sh --prepare peers-java peers-py
 	$(TARGET)/test-python/bin/python -B bench/crowds.py --cache $(TARGET)/bench-cache --plot $(TARGET)/bench/waiter-load.svg $(CROWDS)
 
+.PHONY: bench-replicated
+bench-replicated: setup-redis $(TARGET)/test-python/.$(PROFILE) testbed ## compare the Java client with Redisson under Sentinel with one replica, in 2 minutes
+	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare ours-java peers-java
+	$(TARGET)/test-python/bin/python -B bench/replicated.py --cache $(TARGET)/bench-cache
+
 .PHONY: bench-overload
 bench-overload: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## check that overloaded locks and rate limits keep their throughput, in 9 minutes (OVERLOAD: see bench/README.md)
 	$(TARGET)/test-python/bin/python -B bench/overload.py $(OVERLOAD)

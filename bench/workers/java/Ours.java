@@ -15,7 +15,7 @@ final class Ours {
 
     private static Adapter connect(Config config) {
         Duration serverTimeout = config.serverTimeoutMs() == null ? null : Duration.ofMillis(config.serverTimeoutMs());
-        Client client = Client.builder(config.urls()).serverTimeout(serverTimeout).build();
+        Client client = Client.builder(config.ownUrls()).serverTimeout(serverTimeout).build();
         return new Adapter("quorlock " + Client.version(), (name, ttl) -> {
             Lock lock = client.lock(name).ttl(ttl);
             return () -> lock.acquire()::release;

@@ -21,7 +21,11 @@ final class Peers {
 
     private static Adapter connect(Config config) {
         var settings = new org.redisson.config.Config();
-        settings.useSingleServer().setAddress(config.urls().get(0));
+        if (config.primary() == null) {
+            settings.useSingleServer().setAddress(config.urls().get(0));
+        } else {
+            settings.useSentinelServers().setMasterName(config.primary()).addSentinelAddress(config.urls().toArray(String[]::new));
+        }
         RedissonClient client = Redisson.create(settings);
         Adapter.Locks locks = switch (config.peer()) {
             case "redisson" -> (name, ttl) -> mutex(client.getLock(name));

@@ -10,8 +10,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.function.ToLongFunction;
 
-/** The commands {@code pairs} and {@code handoffs}, in which each task repeats one operation on its own lock. */
-record Repeat(int n, int tasks, String key, long ttlMs, Long maxMs, long waitUs) {
+/** The commands {@code pairs} and {@code handoffs}, in which each task repeats one operation on its own lock, or on a {@code shared} one. */
+record Repeat(int n, int tasks, String key, long ttlMs, Long maxMs, long waitUs, boolean shared) {
     record Reply(Queue<Double> latUs, Queue<List<Object>> errors, long wallUs, long cpuUs) {}
 
     Reply pairs(Locks locks) {
@@ -55,7 +55,7 @@ record Repeat(int n, int tasks, String key, long ttlMs, Long maxMs, long waitUs)
         long end = maxMs == null ? Long.MAX_VALUE : System.nanoTime() + maxMs * 1_000_000;
         List<Runnable> all = new ArrayList<>();
         for (int task = 0; task < tasks; task++) {
-            Mutex mutex = locks.get(key + ":" + task, Duration.ofMillis(ttlMs));
+            Mutex mutex = locks.get(key + ":" + (shared ? 0 : task), Duration.ofMillis(ttlMs));
             all.add(() -> {
                 for (int left = Math.max(1, n / tasks); left > 0 && System.nanoTime() <= end; left--) {
                     long start = System.nanoTime();
