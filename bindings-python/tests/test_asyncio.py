@@ -607,6 +607,7 @@ print("done", flush=True)
 def test_ctrl_c_ends_asyncio_run(url: str, other: quorlock.Client) -> None:
     import signal
 
+    lease = other.acquire("a")
     process = python(
         """
 import asyncio, sys, quorlock
@@ -622,7 +623,7 @@ except KeyboardInterrupt:
 """,
         url,
     )
-    with other.lock("a"):
+    with lease:
         assert line(process) == "waiting"
         time.sleep(0.2)  # asyncio itself may miss a signal that comes just as its loop goes to sleep
         process.send_signal(signal.SIGINT)
