@@ -30,8 +30,8 @@ def judge(run, allowed_delay):
     verdict.delay, slowest = max(delays)
     if verdict.delay > allowed_delay:
         verdict.faults["slow"] = f"{slowest} waited {verdict.delay:.1f} s"
-    checks = (exclusion(run), sales(run.find("sale"), run.began), survival(run), progress(run), expiry(run, allowed_delay), load(run, verdict.figures), refusals(run), cleanup(run))
-    for fault, instance in itertools.chain(*checks):
+    checks = (exclusion(run), survival(run), progress(run), expiry(run, allowed_delay), load(run, verdict.figures), refusals(run), cleanup(run))
+    for fault, instance in itertools.chain(*checks, sales(run.find("sale"), run.began)):
         verdict.faults.setdefault(fault, instance)
     return verdict
 

@@ -6,7 +6,7 @@ Each application has these clients:
 |---|---|
 | `leader` | Holds a lock throughout. The event begins just before its renewal, when it has the least time left. |
 | `standby` | Waits for the other application's `leader` lock, and for its own application's `crashed` and `limited` locks. |
-| `worker`, `new` | Take the lock `orders` in turn. `new` starts during the event, or right after it. On a replicated Redis, `worker` also counts sales. |
+| `worker`, `new` | Take the lock `orders` in turn. `new` starts during the event, or right after it. With Redis replicas, `worker` also sells. |
 | `crashed` | Holds a lock in a process of its own, which is killed when the event begins. |
 | `limited` | Holds a lock until its `max_hold` ends, and does not release it. |
 """
