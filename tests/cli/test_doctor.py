@@ -286,12 +286,13 @@ def test_replicas_need_confirmation_or_the_guard(start: Start, bed: Bed, url: st
         start("quorlock", "ping", "--wait=1m", *flags).exits()
         return tuple(map(Report(start, *flags, f"--ttl={ttl}").status, ["replication", "min-replicas", "persistence"]))
 
-    assert statuses() == statuses("--confirm-replicas=1") == ("risk", "risk", "risk")
+    assert statuses() == ("ok", "risk", "risk")
+    assert statuses("--confirm-replicas=0") == statuses("--confirm-replicas=1") == ("risk", "risk", "risk")
     assert statuses("--confirm-replicas=2") == ("ok", "ok", "risk")
     start("quorlock", "ping", "--wait=1m", "--unguarded", "--max-ttl=3s").exits()
     assert statuses("--restart-guard=true", "--max-ttl=3s", ttl="3s") == ("ok", "risk", "ok")
     bed.cmd(0, "CONFIG", "SET", "min-replicas-to-write", 1)
-    assert statuses() == ("risk", "ok", "risk")
+    assert statuses() == ("ok", "ok", "risk")
     assert "replica" in Report(start, "--url", replica, can_grant=False).risk("test-lock")
 
     assert Report(start, *documented_user(bed, url)).status("min-replicas") == "unknown"
@@ -303,7 +304,7 @@ def test_replicas_need_confirmation_or_the_guard(start: Start, bed: Bed, url: st
     eventually(lambda: bed.cmd(0, "INFO", "replication").count("state=online") == 3)
     assert "is 1 of 3" in Report(start).risk("min-replicas")
     bed.cmd(0, "CONFIG", "SET", "min-replicas-to-write", 2)
-    assert statuses() == ("risk", "ok", "risk")
+    assert statuses() == ("ok", "ok", "risk")
 
 
 @pytest.mark.slow
@@ -326,7 +327,7 @@ def test_sentinels_must_all_answer_and_agree(start: Start, bed: Bed, url: str) -
     hosts = re.findall(r"127.0.0.1:\d+", all_three)
     only_first = f"redis+sentinel://{hosts[0]}/mymaster"
     report = Report(start, "--url", only_first)
-    assert report.checks("risk") == {"persistence", "replication", "min-replicas"} and "3 of 3 report" in repr(report), report
+    assert report.checks("risk") == {"persistence"} and "3 of 3 report" in repr(report), report
     assert report.status("sentinels") == "ok"
 
     first, last = (connect(f"redis://{host}") for host in hosts[::2])

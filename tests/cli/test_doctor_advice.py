@@ -146,7 +146,8 @@ def test_min_replicas_stops_writes_without_replicas(launch):
 def test_confirm_replicas_stops_only_locks_while_a_replica_is_down(launch):
     primary = launch(replicas=2)
     with primary.in_use():
-        _, (fix, cost) = primary.doctor().remedies("replication")
+        (preferred, _), _, (fix, cost) = primary.doctor("--confirm-replicas=0").remedies("replication")
+        assert "leave confirm_replicas unset" in preferred and primary.doctor().status("replication") == "ok"
         assert "confirm_replicas" in fix and "while a replica is down" in cost
         assert primary.doctor("--confirm-replicas=2").checks("risk") == {"persistence"}
         primary.replicas[0].program.kill()
