@@ -909,7 +909,8 @@ typedef struct quorlock_schedule_options {
      */
     const char *cron;
     /**
-     * The time zone of `cron`, by its IANA name, such as "Europe/Berlin". NULL selects the machine's.
+     * The time zone of `cron`, by its IANA name, such as "Europe/Berlin". Pass that of your scheduler. It may be NULL
+     * only if `cron` names a zone, or ticks at the same times in all of them, such as every minute.
      */
     const char *tz;
     /**
@@ -1370,12 +1371,9 @@ quorlock_status quorlock_client_adopt(const struct quorlock_client *client,
 /**
  * Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
  * a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
- * as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
- * freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed, and the
- * completion queue keeps working.
- *
- * An event loop goes on working while the client closes. So the lock of a lease from the queue stays taken too, and a
- * non-blocking close also leaves the locks of its own thread.
+ * as lost, and are no longer renewed. Their work may still be running, so this frees no lock. Each stays taken until its lease
+ * is released or freed, the process exits, or its TTL expires. Handles stay valid until they are freed, and the completion
+ * queue keeps working.
  */
 quorlock_status quorlock_client_close(const struct quorlock_client *client,
                                       uint32_t drain_ms);
@@ -1431,8 +1429,8 @@ void quorlock_lease_free(struct quorlock_lease *lease);
 
 /**
  * Frees the lease without releasing it, and logs a warning if it was held. Call this instead of quorlock_lease_free from a
- * finalizer, because the program may still be working under a lease that it no longer refers to. Renewal stops, and the lock
- * expires with its TTL; neither exit nor quorlock_client_close releases it. For nested leases, renewal stops with the last one.
+ * finalizer, because the program may still be working under a lease that it no longer refers to. A lease with `renew` is renewed
+ * until it is lost, its client is closed or the process ends. The lock then expires with its TTL; not even an exit releases it.
  *
  * It never blocks. No loss callback starts after it returns, but it does not wait for one that has started.
  */
@@ -1805,7 +1803,8 @@ quorlock_status quorlock_run_once_set_max_attempts(struct quorlock_run_once *job
  * which you must free. A structured result from another language is JSON text.
  *
  * Returns QUORLOCK_BUSY if, when the wait expires, the job is running elsewhere or waiting for retry_after_ms. Returns
- * QUORLOCK_REFUSED if it has used up its attempts. The other statuses are those of quorlock_client_acquire.
+ * QUORLOCK_REFUSED if it has used up its attempts, and QUORLOCK_INVALID if you ask for a result that could not be stored. The
+ * other statuses are those of quorlock_client_acquire.
  */
 quorlock_status quorlock_run_once_begin(const struct quorlock_run_once *job,
                                         struct quorlock_lease **lease,
@@ -1813,8 +1812,8 @@ quorlock_status quorlock_run_once_begin(const struct quorlock_run_once *job,
 
 /**
  * Records that the job has completed, caches `len` bytes of `result` (or NULL and 0), and releases `lease`, which you must
- * still free. The lease counts as no longer held from the start of this call. A result above 64 KiB is not cached and logs a
- * warning, but the job is still done.
+ * still free. The lease counts as no longer held from the start of this call. A result above 64 KiB is not cached. The job is
+ * still done, and later callers that ask for its result get QUORLOCK_INVALID.
  *
  * It retries through outages, so it never returns QUORLOCK_UNAVAILABLE. Returns QUORLOCK_LOST if the lease ended first, in
  * which case the job may run again. Returns QUORLOCK_INVALID if the lease is not this job's, or QUORLOCK_CLOSED.
@@ -1826,7 +1825,7 @@ quorlock_status quorlock_run_once_finish(const struct quorlock_run_once *job,
 
 /**
  * Reads the job's cached result into `result`, which you must free. It receives NULL if the job has not run or the result has
- * expired. The errors are QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+ * expired. The errors are QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED, QUORLOCK_CLOSED, or QUORLOCK_INVALID if it could not be stored.
  */
 quorlock_status quorlock_run_once_result(const struct quorlock_run_once *job,
                                          struct quorlock_value **result);
@@ -2334,7 +2333,7 @@ quorlock_status quorlock_rate_init_strict(struct quorlock_rate *rate);
  * `rate` that it passes, so all clients that use `name` should pass the same one.
  *
  * Returns QUORLOCK_INVALID for an invalid name, a limit or burst above 2^32, a per_ms of 0, a burst that takes over a year to
- * refill, a batch above the burst, or a burst or batch combined with `strict`.
+ * refill, a batch above the burst, or `strict` with a burst, a batch or a quorum.
  */
 quorlock_status quorlock_rate_limit_new(const struct quorlock_client *client,
                                         const char *name,

@@ -4,7 +4,7 @@ use crate::caller::{Delivery, Request, Slot};
 use crate::error::{boundary, quorlock_status, status};
 use crate::ffi::{output, required};
 use crate::lease::quorlock_lease;
-use crate::perform::{Work, tag, take_off_queue, with_delivery};
+use crate::perform::{Work, tag, with_delivery};
 use core_::bridge::PendingCall;
 use core_::{Error, Lease, Result};
 use std::any::Any;
@@ -103,7 +103,8 @@ pub unsafe extern "C" fn quorlock_call_finish(
         let call = required("call", call)?;
         if let Some(acquired) = call.pending()?.finish()?()? {
             if call.0.is_queued.load(Ordering::Acquire) {
-                take_off_queue(&acquired)?;
+                // The lease may have been lost while its call was on the queue.
+                acquired.ensure_held()?;
             }
             store(Some(Box::new(quorlock_lease(acquired.into(), call.1.clone()))));
         }

@@ -6,7 +6,7 @@ use crate::error::{boundary, quorlock_status, signal_safe_boundary, status};
 use crate::ffi::{self, Out, output, required, text, text_n, texts};
 use crate::lease::quorlock_lease;
 use crate::options::{duration_or_max, lock_options, quorlock_lock_options};
-use core_::{Client, Lock, LockOptions, Result, Wait, bridge};
+use core_::{Client, Lock, LockOptions, Result, Wait};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
@@ -194,21 +194,20 @@ pub unsafe extern "C" fn quorlock_client_adopt(
 
 /// Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
 /// a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
-/// as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
-/// freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed, and the
-/// completion queue keeps working.
-///
-/// An event loop goes on working while the client closes. So the lock of a lease from the queue stays taken too, and a
-/// non-blocking close also leaves the locks of its own thread.
+/// as lost, and are no longer renewed. Their work may still be running, so this frees no lock. Each stays taken until its lease
+/// is released or freed, the process exits, or its TTL expires. Handles stay valid until they are freed, and the completion
+/// queue keeps working.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {
     boundary(client, || {
         let (client, request) = required("client", client)?.parts();
         let drain = duration_or_max("drain_ms", drain_ms)?;
-        if request.call.is_some() {
-            return request.perform(async move { bridge::close_while_working(&client, drain).await }, Ok);
+        let is_blocking = request.call.is_none();
+        let status = request.perform(async move { client.close(drain).await }, Ok)?;
+        if is_blocking {
+            core_::log::flush();
         }
-        request.perform(async move { client.close(drain).await }, Ok).inspect(|_| core_::log::flush())
+        Ok(status)
     })
 }
 

@@ -65,8 +65,8 @@ pub extern "C" fn quorlock_lease_free(lease: Option<Box<quorlock_lease>>) {
 }
 
 /// Frees the lease without releasing it, and logs a warning if it was held. Call this instead of quorlock_lease_free from a
-/// finalizer, because the program may still be working under a lease that it no longer refers to. Renewal stops, and the lock
-/// expires with its TTL; neither exit nor quorlock_client_close releases it. For nested leases, renewal stops with the last one.
+/// finalizer, because the program may still be working under a lease that it no longer refers to. A lease with `renew` is renewed
+/// until it is lost, its client is closed or the process ends. The lock then expires with its TTL; not even an exit releases it.
 ///
 /// It never blocks. No loss callback starts after it returns, but it does not wait for one that has started.
 #[unsafe(no_mangle)]
@@ -74,7 +74,7 @@ pub extern "C" fn quorlock_lease_abandon(lease: Option<Box<quorlock_lease>>) {
     // A panic must leak the lease, because a drop would release it.
     let lease = ManuallyDrop::new(lease);
     boundary((), || {
-        ManuallyDrop::into_inner(lease).into_iter().for_each(|lease| lease.0.leave_to_expire());
+        ManuallyDrop::into_inner(lease).into_iter().for_each(|lease| lease.0.finalize());
         Ok(())
     })
 }

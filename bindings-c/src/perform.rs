@@ -48,20 +48,12 @@ impl Request {
         let (request, is_non_blocking) = (self.clone(), self.call.is_some());
         move |lease| {
             if is_non_blocking {
-                take_off_queue(&lease)?;
+                // The lease may have been lost while its call was on the queue.
+                lease.ensure_held()?;
             }
             Ok(Box::new(quorlock_lease(lease.into(), request)))
         }
     }
-}
-
-/// Prepares a lease from the completion queue for the program.
-pub(crate) fn take_off_queue(lease: &Lease) -> Result<()> {
-    // The lease may have been lost while its call was on the queue.
-    lease.ensure_held()?;
-    // Work in an event loop goes on whichever thread closes the client.
-    core_::bridge::mark_in_use(lease);
-    Ok(())
 }
 
 /// Checks the program's pointer for a call. NULL is refused, because it stands for an empty queue.

@@ -95,7 +95,7 @@ pub extern "C" fn quorlock_rate_init_strict(rate: Option<&mut MaybeUninit<quorlo
 /// `rate` that it passes, so all clients that use `name` should pass the same one.
 ///
 /// Returns QUORLOCK_INVALID for an invalid name, a limit or burst above 2^32, a per_ms of 0, a burst that takes over a year to
-/// refill, a batch above the burst, or a burst or batch combined with `strict`.
+/// refill, a batch above the burst, or `strict` with a burst, a batch or a quorum.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_rate_limit_new(
     client: Option<&quorlock_client>,

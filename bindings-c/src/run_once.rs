@@ -84,7 +84,8 @@ pub extern "C" fn quorlock_run_once_set_max_attempts(job: Option<&mut quorlock_r
 /// which you must free. A structured result from another language is JSON text.
 ///
 /// Returns QUORLOCK_BUSY if, when the wait expires, the job is running elsewhere or waiting for retry_after_ms. Returns
-/// QUORLOCK_REFUSED if it has used up its attempts. The other statuses are those of quorlock_client_acquire.
+/// QUORLOCK_REFUSED if it has used up its attempts, and QUORLOCK_INVALID if you ask for a result that could not be stored. The
+/// other statuses are those of quorlock_client_acquire.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_run_once_begin(
     job: Option<&quorlock_run_once>,
@@ -92,11 +93,18 @@ pub extern "C" fn quorlock_run_once_begin(
     result: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
 ) -> quorlock_status {
     boundary(job, || {
-        let result = Out::optional(result, None);
+        let (wants_result, result) = (result.is_some(), Out::optional(result, None));
         let lease = Out::required("lease", lease, None)?;
         let (job, request) = required("job", job)?.parts();
         let to_handle = request.lease_handle();
-        request.perform(async move { job.begin().await }, move |begun| match begun {
+        let begin = async move {
+            Ok(match job.begin_given().await? {
+                Begun::Ours(lease) => Begun::Ours(lease),
+                Begun::Done(stored) if wants_result => Begun::Done(stored.into_bytes(job.name())?),
+                Begun::Done(_) => Begun::Done(None),
+            })
+        };
+        request.perform(begin, move |begun| match begun {
             Begun::Ours(ours) => lease.set(Some(to_handle(ours)?)),
             Begun::Done(stored) => result.set(to_value(stored)),
         })
@@ -104,8 +112,8 @@ pub extern "C" fn quorlock_run_once_begin(
 }
 
 /// Records that the job has completed, caches `len` bytes of `result` (or NULL and 0), and releases `lease`, which you must
-/// still free. The lease counts as no longer held from the start of this call. A result above 64 KiB is not cached and logs a
-/// warning, but the job is still done.
+/// still free. The lease counts as no longer held from the start of this call. A result above 64 KiB is not cached. The job is
+/// still done, and later callers that ask for its result get QUORLOCK_INVALID.
 ///
 /// It retries through outages, so it never returns QUORLOCK_UNAVAILABLE. Returns QUORLOCK_LOST if the lease ended first, in
 /// which case the job may run again. Returns QUORLOCK_INVALID if the lease is not this job's, or QUORLOCK_CLOSED.
@@ -125,7 +133,7 @@ pub unsafe extern "C" fn quorlock_run_once_finish(
 }
 
 /// Reads the job's cached result into `result`, which you must free. It receives NULL if the job has not run or the result has
-/// expired. The errors are QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+/// expired. The errors are QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED, QUORLOCK_CLOSED, or QUORLOCK_INVALID if it could not be stored.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_run_once_result(
     job: Option<&quorlock_run_once>,

@@ -34,7 +34,8 @@ pub struct quorlock_schedule_options {
     pub size: usize,
     /// The ticks as a cron expression: five fields, six with the second first, or a name such as "@daily". Default: NULL.
     pub cron: *const c_char,
-    /// The time zone of `cron`, by its IANA name, such as "Europe/Berlin". NULL selects the machine's.
+    /// The time zone of `cron`, by its IANA name, such as "Europe/Berlin". Pass that of your scheduler. It may be NULL
+    /// only if `cron` names a zone, or ticks at the same times in all of them, such as every minute.
     pub tz: *const c_char,
     /// The ticks as the multiples of this period since 1970, in UTC. Default: none.
     pub every_ms: u32,

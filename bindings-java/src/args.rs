@@ -2,7 +2,7 @@
 
 use crate::handles;
 use crate::value::Value;
-use quorlock::{Error, ErrorKind, LockOptions, Result, Unit, Wait, duration};
+use quorlock::{Error, ErrorKind, Given, LockOptions, Result, Unit, Wait, duration};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -89,6 +89,11 @@ arguments! { name;
         Value::Bytes(bytes) => Ok(bytes.into()),
         Value::String(text) => Ok(text.into_bytes().into()),
         Value::MalformedString(text) => Err(malformed(name, &text)),
+    }
+    Given {
+        Value::Bytes(bytes) => Ok(Given::Bytes(bytes)),
+        Value::String(text) => Ok(Given::Text(text)),
+        Value::MalformedString(_) => Ok(Given::NotStored(Some("it has an unpaired surrogate".to_owned()))),
     }
     Duration { Value::Double(ms) => duration(name, ms, Unit::Milliseconds), }
     Wait {

@@ -59,10 +59,7 @@ pub fn wait_for_drain(args: &mut Args) -> Result<Work> {
     work(async move { bridge::wait_for_drain(&client, &[]).await })
 }
 
-/// A drain does not free the caller's own locks, because that thread may go on working under them.
 pub fn close(args: &mut Args) -> Result<Work> {
     let (client, drain) = (args.object::<Client>()?, args.get::<Duration>("drain")?);
-    work(async move {
-        if drain.is_zero() { client.close(drain).await } else { bridge::close_while_working(&client, drain).await }
-    })
+    work(async move { client.close(drain).await })
 }

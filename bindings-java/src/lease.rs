@@ -4,12 +4,12 @@ use crate::args::Args;
 use crate::calls::{Work, work};
 use crate::handles;
 use crate::value::{Value, list};
-use quorlock::{Error, ErrorKind, Lease, Result};
+use quorlock::{Error, ErrorKind, Lease, Result, bridge};
 use std::ops::Deref;
 use std::sync::Arc;
 
 /// A lease that Java has.
-pub struct Held(Lease);
+pub struct Held(Arc<Lease>);
 
 impl Deref for Held {
     type Target = Lease;
@@ -20,17 +20,17 @@ impl Deref for Held {
 }
 
 impl Drop for Held {
-    /// The garbage collector must not release a lock in the middle of the work that it protects, so the lock is left to its TTL.
+    /// The garbage collector must not release a lock in the middle of the work that it protects, so the core keeps the lease.
     fn drop(&mut self) {
         if !self.released() {
-            self.abandon();
+            bridge::keep_collected(self.0.clone());
         }
     }
 }
 
 /// Passes a lease to Java: its fencing token, its names and its handle.
 pub fn register(lease: Lease) -> Value {
-    list![lease.fence(), Value::from_iter(lease.names()), handles::insert(Held(lease))]
+    list![lease.fence(), Value::from_iter(lease.names()), handles::insert(Held(Arc::new(lease)))]
 }
 
 fn find(args: &mut Args) -> Result<Option<Arc<Held>>> {

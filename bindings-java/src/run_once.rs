@@ -4,7 +4,7 @@ use crate::args::Args;
 use crate::calls::{Work, work};
 use crate::lease;
 use crate::value::{Value, list};
-use quorlock::{Begun, Client, JobResult, Result, RunOnce, RunOnceOptions};
+use quorlock::{Begun, Client, Given, JobResult, Result, RunOnce, RunOnceOptions};
 
 fn job(args: &mut Args) -> Result<RunOnce> {
     let (client, lock, name) = (args.object::<Client>()?, args.lock_options()?, args.get::<String>("name")?);
@@ -32,9 +32,10 @@ pub fn begin(args: &mut Args) -> Result<Work> {
     })
 }
 
+/// The result is bytes, a string or null.
 pub fn finish(args: &mut Args) -> Result<Work> {
-    let (job, lease, result) = (job(args)?, lease::get(args)?, args.get::<Option<Box<[u8]>>>("result")?);
-    work(async move { job.finish(&lease, result.as_deref()).await })
+    let (job, lease, result) = (job(args)?, lease::get(args)?, args.get::<Option<Given>>("result")?);
+    work(async move { job.finish_given(&lease, result.unwrap_or_default()).await })
 }
 
 pub fn result(args: &mut Args) -> Result<Work> {

@@ -122,30 +122,6 @@ impl Client {
         abortable.then_some(attempt)
     }
 
-    /// Checks the options, and returns the index of the first of `leases` that covers `target`. See `quorlock::bridge::find_reentrant`.
-    #[napi(catch_unwind)]
-    pub fn find_reentrant(
-        &self,
-        target: Target<'_>,
-        leases: Vec<ClassInstance<Lease>>,
-        ttl: Option<f64>,
-        wait: Option<f64>,
-        max_hold: Option<f64>,
-        label: Option<String>,
-    ) -> Either<Option<u32>, Failure> {
-        let lock = options::lock(ttl, wait, None, max_hold, label).and_then(|options| self.lock(target, options));
-        let held: Vec<_> = leases.iter().map(|lease| lease.core()).collect();
-        let leases: Vec<_> = held.iter().map(|held| &held.lease).collect();
-        or_failure(lock.and_then(|lock| bridge::find_reentrant(&lock, &leases)).map(|found| found.map(|i| i as u32)))
-    }
-
-    /// See `quorlock::bridge::reenter`.
-    #[napi(catch_unwind)]
-    pub fn reenter(&self, target: Target<'_>, lease: ClassInstance<Lease>) -> Option<Lease> {
-        let lock = self.lock(target, LockOptions::default()).ok()?;
-        bridge::reenter(&lock, &lease.core().lease).map(|lease| Lease::new(lease, self.port.clone()))
-    }
-
     /// Starts pinging every server.
     #[napi(catch_unwind)]
     pub fn ping(&self, call: f64, timeout: Option<f64>) {

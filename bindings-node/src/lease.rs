@@ -6,6 +6,7 @@ use crate::port::{Call, Port};
 use napi::bindgen_prelude::{ClassInstance, Null};
 use napi_derive::napi;
 use quorlock::{Error, ErrorKind, Unit, bridge, duration};
+use std::borrow::Borrow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -28,25 +29,40 @@ impl Held {
     }
 }
 
+impl Borrow<quorlock::Lease> for Held {
+    fn borrow(&self) -> &quorlock::Lease {
+        &self.lease
+    }
+}
+
 impl Drop for Held {
-    /// An unreachable lease that is still held was leaked. The garbage collector must not release a lock in the middle of the work that it
-    /// protects, so the lease is left to its TTL. If the environment has ended, as when a worker thread is terminated, so has the work, and
-    /// the lease is released. If the process is exiting, the core decides.
     fn drop(&mut self) {
-        // A lost lease counts too, because a closed client may have left its lock on the servers.
-        let received = *self.accepted.get_mut() && !self.lease.released();
-        let forgotten = received && self.lease.held() && !environment::has_ended();
-        if received && !environment::has_ended() {
-            self.lease.abandon();
-        } else if received && environment::exiting() {
-            bridge::keep_until_exit(&self.lease);
-        } else if received {
-            bridge::apply_lock_delay(&self.lease);
-        }
-        self.end_watch(forgotten.then(|| {
-            let name = self.lease.name();
-            Error::new(ErrorKind::Lost, format!("{name:?}: the lease was garbage-collected without a release"))
+        let is_abandoned = *self.accepted.get_mut() && !self.lease.released();
+        self.end_watch(is_abandoned.then(|| match self.lease.ensure_held() {
+            Err(loss) if loss.kind() == ErrorKind::Lost => loss,
+            _ => {
+                let name = self.lease.name();
+                Error::new(ErrorKind::Lost, format!("{name:?}: the lease was garbage-collected without a release"))
+            }
         }));
+    }
+}
+
+impl Drop for Lease {
+    /// The garbage collector must not release a lock in the middle of the work that it protects, so the core keeps the lease. If the
+    /// environment has ended, as when a worker thread is terminated, so has the work, and the lease is released. If the process is exiting,
+    /// the core decides.
+    fn drop(&mut self) {
+        let lease = &self.held.lease;
+        // A lost lease counts too, because a closed client may have left its lock on the servers.
+        let received = self.held.accepted.load(Ordering::Relaxed) && !lease.released();
+        if received && !environment::has_ended() {
+            bridge::keep_collected(self.held.clone());
+        } else if received && environment::exiting() {
+            bridge::keep_until_exit(lease);
+        } else if received {
+            bridge::apply_lock_delay(lease);
+        }
     }
 }
 
@@ -75,18 +91,6 @@ impl Lease {
     pub fn accept(&self) -> f64 {
         self.held.accepted.store(true, Ordering::Relaxed);
         self.held.lease.fence() as f64
-    }
-
-    /// See `quorlock::bridge::make_reentrant`.
-    #[napi(catch_unwind)]
-    pub fn make_reentrant(&self) {
-        bridge::make_reentrant(&self.held.lease);
-    }
-
-    /// See `quorlock::bridge::mark_in_use`.
-    #[napi(catch_unwind)]
-    pub fn mark_in_use(&self) {
-        bridge::mark_in_use(&self.held.lease);
     }
 
     #[napi(getter, catch_unwind)]
@@ -169,7 +173,7 @@ impl Lease {
         self.port.run(call, downgrade, move |lease| Lease::new(lease, port));
     }
 
-    /// Rejects `call` when the lease is lost or leaked. After a release, resolves it to null when the handle is collected. Call this only
+    /// Rejects `call` when the lease is lost, or is collected and not renewed. After a release, resolves it to null when the handle is collected. Call this only
     /// once.
     #[napi(catch_unwind)]
     pub fn watch(&self, call: f64) {

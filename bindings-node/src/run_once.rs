@@ -6,7 +6,7 @@ use crate::options::{self, count, millis};
 use crate::port::{Attempt, Port};
 use napi::bindgen_prelude::{Buffer, ClassInstance, Either, Null};
 use napi_derive::napi;
-use quorlock::{Begun, Error, Given, Result, Unit, duration};
+use quorlock::{Begun, Error, Given, Result, Unit, bridge, duration};
 
 /// The caller's options for a job. Durations are in milliseconds.
 #[napi(object)]
@@ -32,19 +32,25 @@ impl TryFrom<RunOnceOptions> for quorlock::RunOnceOptions {
     }
 }
 
-/// A job's result: bytes, JSON or nothing.
+/// A job's result. At most one of its forms is set, and none if the job returned nothing.
 #[napi(object)]
+#[derive(Default)]
 pub struct Done {
     pub bytes: Option<Buffer>,
+    pub text: Option<String>,
     pub json: Option<String>,
+    /// From the caller that ran the job, the cause to log, which may be empty. For a later caller, what to tell it.
+    pub not_stored: Option<String>,
 }
 
 impl From<Given> for Done {
     fn from(given: Given) -> Done {
         match given {
-            Given::Nothing => Done { bytes: None, json: None },
-            Given::Bytes(bytes) => Done { bytes: Some(bytes.into()), json: None },
-            Given::Json(text) => Done { bytes: None, json: Some(text) },
+            Given::Nothing => Done::default(),
+            Given::Bytes(bytes) => Done { bytes: Some(bytes.into()), ..Done::default() },
+            Given::Text(text) => Done { text: Some(text), ..Done::default() },
+            Given::Json(text) => Done { json: Some(text), ..Done::default() },
+            Given::NotStored(_) => Done { not_stored: Some(bridge::RESULT_NOT_STORED.to_owned()), ..Done::default() },
         }
     }
 }
@@ -52,6 +58,8 @@ impl From<Given> for Done {
 impl From<Done> for Given {
     fn from(done: Done) -> Given {
         match done {
+            Done { not_stored: Some(cause), .. } => Given::NotStored(Some(cause).filter(|cause| !cause.is_empty())),
+            Done { text: Some(text), .. } => Given::Text(text),
             Done { json: Some(text), .. } => Given::Json(text),
             Done { bytes, .. } => bytes.map(Vec::from).into(),
         }

@@ -7,7 +7,7 @@ use crate::lease::Lease;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
-use quorlock::{Begun, Given};
+use quorlock::{Begun, Given, bridge};
 
 /// The handle of a core job.
 #[pyclass(frozen, module = "quorlock._quorlock")]
@@ -19,14 +19,15 @@ impl RunOnce {
     }
 }
 
-/// Converts a job's result to a pair: its bytes or `None`, and whether they are JSON.
+/// Converts a job's result to a pair: `"plain"`, `"json"` or `"not stored"`, and its bytes, its text or `None`.
 fn result_to_python(py: Python<'_>, given: Given) -> PyResult<Py<PyAny>> {
-    let (bytes, json) = match given {
-        Given::Nothing => (None, false),
-        Given::Bytes(bytes) => (Some(bytes), false),
-        Given::Json(text) => (Some(text.into_bytes()), true),
-    };
-    (bytes.map(|bytes| PyBytes::new(py, &bytes)), json).into_py_any(py)
+    match given {
+        Given::Nothing => ("plain", py.None()).into_py_any(py),
+        Given::Bytes(bytes) => ("plain", PyBytes::new(py, &bytes)).into_py_any(py),
+        Given::Text(text) => ("plain", text).into_py_any(py),
+        Given::Json(text) => ("json", text).into_py_any(py),
+        Given::NotStored(_) => ("not stored", bridge::RESULT_NOT_STORED).into_py_any(py),
+    }
 }
 
 #[pymethods]
@@ -55,15 +56,16 @@ impl RunOnce {
         })
     }
 
-    /// Stores the result and releases the lease. `json` says whether the bytes are JSON.
-    fn finish(&self, lease: &Lease, result: Option<Vec<u8>>, json: bool) -> Call {
+    /// Stores the result and releases the lease. `kind` and `value` are such a pair. The text of a result that is not stored is the cause.
+    fn finish(&self, lease: &Lease, kind: &str, value: Bound<'_, PyAny>) -> PyResult<Call> {
         let (job, lease) = (self.0.clone(), lease.core());
-        let given = match result {
-            None => Given::Nothing,
-            Some(bytes) if json => Given::Json(String::from_utf8_lossy(&bytes).into_owned()),
-            Some(bytes) => Given::Bytes(bytes),
+        let given = match (kind, value.cast::<PyBytes>()) {
+            ("not stored", _) => Given::NotStored(value.extract()?),
+            ("json", _) => Given::Json(value.extract()?),
+            (_, Ok(bytes)) => Given::Bytes(bytes.as_bytes().to_vec()),
+            _ => value.extract::<Option<String>>()?.map_or(Given::Nothing, Given::Text),
         };
-        Call::new(async move { job.finish_given(&lease, given).await }, |py, ()| Ok(py.None())).unstoppable()
+        Ok(Call::new(async move { job.finish_given(&lease, given).await }, |py, ()| Ok(py.None())).unstoppable())
     }
 
     /// Returns the stored result, or `None` if the job has not run.

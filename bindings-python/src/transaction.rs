@@ -9,8 +9,8 @@ use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 use quorlock::atomic;
 
-/// The retry loop of a transaction. If it is freed during an attempt (by `break`, `return` or an exception), it discards that attempt, even
-/// if the [`Transaction`] is still referenced.
+/// The attempts of one transaction. If it is freed during an attempt, it discards that attempt, even if the [`Transaction`] is still
+/// referenced.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Attempts(pub atomic::Transaction);
 
@@ -52,7 +52,7 @@ impl Attempts {
 
 impl Drop for Attempts {
     fn drop(&mut self) {
-        self.0.leave_loop();
+        self.0.abort();
     }
 }
 

@@ -164,7 +164,7 @@ pub(crate) struct TicksArguments {
     /// The cron expression, in quotes, as for `run --schedule`
     #[arg(value_name = "CRON")]
     pub schedule: String,
-    /// Its time zone, such as Europe/Berlin [default: CRON_TZ, or the machine's]
+    /// Its time zone, such as Europe/Berlin. Required unless the ticks are the same in every zone [default: CRON_TZ]
     #[arg(long, value_name = "ZONE")]
     pub tz: Option<String>,
     /// How many ticks to print

@@ -21,7 +21,7 @@ pub(crate) struct ScheduleArguments {
     /// The scheduled time of this call, as 2026-05-01T03:00:00Z or in seconds since 1970 [default: the latest tick by this clock]
     #[arg(long, value_parser = instant, value_name = "DATE")]
     tick: Option<SystemTime>,
-    /// Time zone of --schedule, such as Europe/Berlin [default: CRON_TZ, or the machine's]
+    /// Time zone of --schedule, such as Europe/Berlin. Required unless the ticks are the same in every zone [default: CRON_TZ]
     #[arg(long, requires = "schedule", value_name = "ZONE")]
     tz: Option<String>,
     /// What to do while another tick is running: skip (after waiting up to one --ttl for it to end) or wait [default: skip]

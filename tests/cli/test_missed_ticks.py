@@ -57,11 +57,6 @@ def test_a_record_without_a_schedule_shows_it_as_unknown(run, cli, bed, nightly)
     assert "its schedule is unknown" in cli("status", "job", "--overdue").exits(1).err
 
 
-def test_a_posix_time_zone_is_stored_too(run, cli):
-    run("true", "--schedule=0 3 * * *", "--tick=2026-05-01T12:00:00Z", TZ="CET-1CEST,M3.5.0,M10.5.0/3").exits()
-    assert json.loads(cli("status", "job", "--json").exits().out)["due_tick"] == "2026-05-02T01:00:00Z"
-
-
 @on_backends("redis", "postgresql", "mysql", "etcd", "zookeeper", slow=["mysql", "etcd", "zookeeper"])
 def test_all_jobs_are_listed_but_nothing_else(cli, client, nightly):
     for name, days in [("all/ü 1%", 0), ("all/late", -1), ("all/{tag}s", 0), ("all/forgotten", 0), ("other", 0)]:

@@ -32,13 +32,12 @@ def test_a_tick_runs_once_and_the_other_machines_stay_silent(run):
 @pytest.mark.parametrize(
     ("flags", "env", "tick"),
     [
-        ([], {"TZ": "Asia/Tokyo"}, "2026-04-30T18:00:00Z"),
         ([], {"TZ": "Asia/Tokyo", "CRON_TZ": "Europe/Berlin"}, "2026-05-01T01:00:00Z"),
         (["--tz=utc"], {"CRON_TZ": "Europe/Berlin"}, "2026-05-01T03:00:00Z"),
         (["--tz=Europe/Berlin"], {"TZDIR": "/nonexistent"}, "2026-05-01T01:00:00Z"),
     ],
 )
-def test_the_time_zone_is_the_flag_or_the_crontabs_or_the_machines(run, flags, env, tick):
+def test_the_time_zone_is_the_flag_or_the_crontabs(run, flags, env, tick):
     assert run(PRINT_TICKS, "--schedule=0 3 * * *", "--tick=2026-05-01T12:00:00Z", *flags, **env).exits().out == f"{tick},\n"
 
 
@@ -81,15 +80,20 @@ def test_a_tick_runs_if_its_predecessor_is_dying(run, client, tmp_path, end):
     assert new.exits().out == "ran\n"
 
 
-@pytest.mark.parametrize(("variable", "source"), [("TZ", "the TZ variable"), ("CRON_TZ", "CRON_TZ")])
-def test_a_skip_far_from_its_tick_warns_and_names_the_zone(run, variable, source):
+def test_the_machines_time_zone_is_no_default(run):
+    refused = run("echo ran", "--schedule=0 3 * * *", TZ="Asia/Tokyo").exits(64)
+    assert refused.out == "" and "set tz" in refused.err
+    assert repr(run("echo ran", "--schedule=*/5 * * * *", TZ="Asia/Tokyo").exits()) == "ran\n"
+
+
+def test_a_skip_far_from_its_tick_warns_and_names_the_zone(run):
     def call(time, *flags):
-        return run("echo ran", "--schedule=0 9-17 * * *", f"--tick=2026-05-01T{time}Z", *flags, **{variable: "America/Los_Angeles"}).exits()
+        return run("echo ran", "--schedule=0 9-17 * * *", f"--tick=2026-05-01T{time}Z", *flags, CRON_TZ="America/Los_Angeles").exits()
 
     assert repr(call("09:00:00")) == "ran\n"
     warned = call("10:00:00", "--skip")
     assert warned.out == "" and "warning: skipped a call that is far from its tick" in warned.err
-    assert f"tick=2026-05-01T00:00:00Z late_by=10h schedule=0 9-17 * * * zone=America/Los_Angeles (from {source})" in warned.err
+    assert "tick=2026-05-01T00:00:00Z late_by=10h schedule=0 9-17 * * * zone=America/Los_Angeles (from CRON_TZ)" in warned.err
     assert repr(call("10:00:00", "--quiet")) == repr(call("00:05:00")) == ""
 
 

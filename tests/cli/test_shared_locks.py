@@ -67,3 +67,31 @@ def test_an_acl_for_plain_locks_is_enough_for_an_exclusive_job(run: Start, bed: 
     run("echo reading; read _", "--shared", "--wait=1m", QUORLOCK_URL=",".join(urls)).expect("reading")
     refused = run("echo ran", QUORLOCK_URL=restricted).exits(None)
     assert refused.process.returncode in (75, 77) and refused.out == ""
+
+
+@pytest.mark.parametrize("flags", [[], ["--once=1h"], ["--every=1h"]])
+@pytest.mark.parametrize("status", [0, 3])
+def test_an_exclusive_job_excludes_the_readers_and_writers_of_programs(run: Start, client: Client, flags: list[str], status: int) -> None:
+    job = run(f"echo started; read _; exit {status}", *flags)
+    job.expect("started")
+    sides = client.rw_lock("job").read(), client.rw_lock("job").write()
+    assert [side.try_acquire() for side in sides] == [None, None]
+    job.type("\n")
+    job.exits(status)
+    assert all(side.try_acquire().release() for side in sides)
+
+
+@pytest.mark.parametrize("flags", [[], ["--once=1h"], ["--every=1h"]])
+def test_an_exclusive_job_that_has_lost_its_write_lock_has_not_succeeded(run: Start, bed: Bed, flags: list[str]) -> None:
+    (url,) = bed.servers(1)
+    job = run("echo started; read _", *flags, QUORLOCK_URL=url)
+    job.expect("started")
+    assert connect(url).delete("lock:{job}:rw") == 1
+    job.type("\n")
+    job.exits(76)
+    assert run("echo again", *flags, "--wait=1m", QUORLOCK_URL=url).exits().out == "again\n"
+
+
+def test_once_needs_no_stored_result(run: Start, client: Client) -> None:
+    client.run_once("job", keep=3600).run(lambda _: object())
+    assert run("echo ran", "--once=1h").exits().out == ""

@@ -8,8 +8,8 @@ pytestmark = with_builds("wheel")
 
 
 def test_ticks_are_printed_in_utc_and_in_local_time(cli):
-    shown = cli("ticks", " 30 2 * * Saturday-Monday\n", "--after=2026-03-27T12:00:00Z", "-n3", TZ="Europe/Berlin", QUORLOCK_URL=None).exits()
-    assert shown.err == "quorlock: time zone: Europe/Berlin (from the TZ variable)\n"
+    shown = cli("ticks", " 30 2 * * Saturday-Monday\n", "--after=2026-03-27T12:00:00Z", "-n3", CRON_TZ="Europe/Berlin", QUORLOCK_URL=None).exits()
+    assert shown.err == "quorlock: time zone: Europe/Berlin (from CRON_TZ)\n"
     assert shown.out.splitlines() == [
         "2026-03-28T01:30:00Z  Sat 2026-03-28 02:30:00 +01:00",
         "2026-03-29T01:00:00Z  Sun 2026-03-29 03:00:00 +02:00",
@@ -28,5 +28,5 @@ def test_seven_days_with_one_weekday_cause_a_warning_unless_both_are_required(cl
 def test_invalid_input_is_named(cli):
     assert 'the month field "13"' in cli("ticks", "0 3 * 13 *").exits(64).err
     assert 'CRON_TZ = "Berlin"' in cli("ticks", "@daily", CRON_TZ="Berlin").exits(64).err
-    assert "after = " in cli("ticks", "@daily", "--after=5").exits(64).err
+    assert "after = " in cli("ticks", "@daily", "--tz=UTC", "--after=5").exits(64).err
     assert "from 1 to 10000" in cli("ticks", "@daily", "--count=0").exits(64).err

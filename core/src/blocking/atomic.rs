@@ -80,7 +80,7 @@ impl Atomic {
         options: TransactionOptions,
         mut body: impl FnMut(&Transaction) -> Result<T, E>,
     ) -> Result<T, E> {
-        check_output::<T>();
+        check_output::<T>()?;
         let transaction = self.begin(keys, options)?;
         loop {
             transaction.attempt()?;

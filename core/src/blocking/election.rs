@@ -34,10 +34,9 @@ impl Election {
     ///
     /// Nothing interrupts `body` when the lease is lost, so it must check the lease and return. See [`crate::Election::run`] for errors.
     pub fn run<T>(&self, mut body: impl FnMut(&Lease) -> T) -> Result<T> {
-        check_output::<T>();
+        check_output::<T>()?;
         loop {
             let lease = self.next_term()?;
-            lease.0.mark_in_use();
             let output = body(&lease);
             if crate::primitives::election::completed_in_term(lease.release())? {
                 return Ok(output);

@@ -108,9 +108,8 @@ impl Lock {
     /// # Ok::<(), quorlock::Error>(())
     /// ```
     pub fn run<T>(&self, body: impl FnOnce(&Lease) -> T) -> Result<T> {
-        check_output::<T>();
+        check_output::<T>()?;
         let lease = self.acquire()?;
-        lease.0.mark_in_use();
         let output = body(&lease);
         scoped::ended_in_time(lease.release()).map(|()| output)
     }

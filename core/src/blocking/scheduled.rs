@@ -105,12 +105,11 @@ impl ScheduledJob {
         &self,
         body: impl FnOnce(&JobRun, &Lease) -> Result<T, E>,
     ) -> Result<Scheduled<T>, E> {
-        check_output::<T>();
+        check_output::<T>()?;
         let (run, lease) = match self.begin()? {
             Scheduled::Run(started) => started,
             Scheduled::Skipped(skip) => return Ok(Scheduled::Skipped(skip)),
         };
-        lease.0.mark_in_use();
         block_on(run.0.report(&lease.0, body(&run, &lease))).map(Scheduled::Run)
     }
 

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
-use crate::runtime::{self, executor, owner_thread::OwnerThread};
+use crate::runtime;
 use crate::stats::{ServerStats, Stats, SuspiciousSkips, prometheus, rate_limits::RateLimitStats};
 use futures_util::future::join_all;
 use std::fmt;
@@ -132,17 +132,13 @@ impl Client {
     /// client meanwhile. An acquire counts as a holder's if its thread, tokio task or [request](Client::for_request) holds a lease, or if
     /// it names one with [`Lock::within`](crate::Lock::within).
     ///
-    /// Leases that are still held after the drain are reported as lost, and are no longer renewed. A lock stays taken until its lease is
-    /// released or dropped, or its TTL expires, if another running thread or another task acquired it, or if a `run` function holds it.
-    /// After an awaited drain, so do the locks of the caller's own task. The other locks are released.
+    /// Leases that are still held after the drain are reported as lost, and are no longer renewed. Their work may still be running, so this
+    /// frees no lock. Each stays taken until its lease is released or dropped, the process exits, or its TTL expires.
     ///
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
     pub async fn close(&self, drain: Duration) -> Result<()> {
-        let caller = OwnerThread::current();
-        // With `join!` or `select!`, a task can work under its leases while it awaits the drain.
-        let is_async = !executor::is_blocking() && !caller.is_event_loop();
-        self.handle.close(drain, caller.id().filter(|_| !is_async || drain.is_zero())).await
+        self.handle.close(drain).await
     }
 
     /// Returns this client's counters and histograms for the current process. This makes no network call, and also works on a closed

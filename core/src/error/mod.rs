@@ -376,7 +376,8 @@ impl Error {
         self.0.outcome
     }
 
-    /// Returns what became of the lease's latest fenced transaction, for an error about the end of a lease that has had one.
+    /// Returns what became of the lease's latest fenced transaction, for an error about the end of a lease. It is
+    /// `unknown` for a lease without one, if another has run in this process since its grant.
     pub fn transaction_outcome(&self) -> Option<TransactionOutcome> {
         self.0.transaction_outcome
     }

@@ -86,9 +86,10 @@ impl ClientHandle {
         }
     }
 
-    /// Identifies the request that the handle is scoped to.
-    pub(crate) fn request_id(&self) -> Option<HolderId> {
-        self.request.as_ref().map(|request| HolderId::Request(Arc::as_ptr(request).addr()))
+    /// Identifies the holder that this handle's calls work for, by its request or its lease.
+    pub(crate) fn holder_ids(&self) -> impl Iterator<Item = HolderId> + use<> {
+        let request = self.request.as_ref().map(|request| HolderId::Request(Arc::as_ptr(request).addr()));
+        request.into_iter().chain(self.within.as_ref().map(|_| HolderId::Unknown))
     }
 
     /// Marks the start of a call, so that it can recognize the interrupts that apply to it.
@@ -111,10 +112,9 @@ impl ClientHandle {
         connect::require(&self.inner.config.addresses[0].location, capability, feature)
     }
 
-    /// Closes the client. `idle` is the caller's thread or task, unless that can work under its leases meanwhile.
-    pub(crate) async fn close(&self, drain: Duration, idle: Option<HolderId>) -> Result<()> {
+    pub(crate) async fn close(&self, drain: Duration) -> Result<()> {
         let Some(client) = self.mark_closed() else { return Ok(()) };
-        runtime::run_to_completion(Box::pin(client.close(drain, idle).map(Ok))).await
+        runtime::run_to_completion(Box::pin(client.close(drain).map(Ok))).await
     }
 
     /// Rejects new calls, and returns the state that is left to close in this process.

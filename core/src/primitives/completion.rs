@@ -29,7 +29,12 @@ where
     // This precedes the check, so that a `close` either ends the lease first, or stays connected for the write.
     let client = &lease.first_lock().client;
     let storing = client.process.is_current().then(|| client.completions.enter());
-    if let Err(error) = lease.ensure_held() {
+    let mut is_intact = lease.ensure_held();
+    if is_intact.is_ok() && lease.locks().count() > 1 {
+        // The write lock of `quorlock run` goes first, so that the next job finds it free.
+        is_intact = scoped::ended_in_time(Box::pin(lease.release_others()).await);
+    }
+    if let Err(error) = is_intact {
         drop(storing);
         // The run is over, and a lost lease may still have its lock.
         lease.release_quietly().await;

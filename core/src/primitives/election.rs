@@ -129,7 +129,7 @@ impl Election {
     /// # Cancel safety
     /// Dropping the future drops the body's future, and resigns in the background.
     pub async fn run<T, F: Future<Output = T>>(&self, mut body: impl FnMut(Arc<Lease>) -> F) -> Result<T> {
-        check_output::<T>();
+        check_output::<T>()?;
         loop {
             let lease = Arc::new(self.next_term().await?);
             let _body = lease.begin_body()?;

@@ -3,7 +3,7 @@
 //! An exclusive job holds the plain lock of its name, so that it excludes `client.lock(name)`. The other jobs hold the read-write lock of
 //! that name for reading. The plain lock is the turnstile between the two, so all jobs share its FIFO queue and its fencing tokens:
 //!
-//! - An exclusive job acquires the plain lock, and waits until the readers have left.
+//! - An exclusive job acquires the plain lock, and then the write lock. It keeps both, so it also excludes the readers of other programs.
 //! - A shared job acquires its permit if it needs one, the plain lock, and a read lease. It then releases the plain lock.
 //!
 //! A lease may be broken during the wait for the next, so the servers confirm each one after the last wait. Earlier versions acquire the same
@@ -25,7 +25,6 @@ use crate::primitives::semaphore::Semaphore;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::{NO_WAIT, expired, try_then_wait};
 use crate::quorum::votes::Verdict;
-use crate::runtime::clock::Moment;
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,13 +78,12 @@ pub(crate) async fn acquire(
     let mut delay = None;
     loop {
         let attempt = |client: Arc<ClientState>| {
-            let (handle, name, options, started) =
-                (handle.clone(), name.to_owned(), options.clone(), client.clock.now());
+            let (handle, name, options) = (handle.clone(), name.to_owned(), options.clone());
             async move {
                 if let Some(delay) = delay {
                     sleep(delay).await;
                 }
-                Attempt { handle, client, name, options, deadline, started }.run(mode).await
+                Attempt { handle, client, name, options, deadline }.run(mode).await
             }
         };
         let result = handle.run(name, attempt).await;
@@ -104,13 +102,12 @@ pub(crate) async fn acquire(
 pub(crate) async fn acquire_scheduled(job: &ScheduledJob) -> Result<Scheduled<(JobRun, JobGrant)>> {
     let (handle, name, options) = (job.lock.handle.clone(), job.name().to_owned(), job.lock.options.clone());
     let client = handle.state().map_err(|error| error.with_name(&name))?.clone();
-    let started = client.clock.now();
-    let wait_for_readers = move |wait| {
+    let acquire_writer = move |wait| {
         let deadline = if let Wait::For(timeout) = wait { Some(Instant::now() + timeout) } else { None };
         let (handle, client, name, options) = (handle.clone(), client.clone(), name.clone(), options.clone());
-        async move { Attempt { handle, client, name, options, deadline, started }.wait_for_readers().await }.boxed()
+        async move { Attempt { handle, client, name, options, deadline }.acquire_writer().await }.boxed()
     };
-    Ok(match job.outwaiting_dying_run().begin_with(wait_for_readers).await? {
+    Ok(match job.outwaiting_dying_run().begin_with(acquire_writer).await? {
         Scheduled::Run((run, lease)) => {
             // This lets the job start with a full TTL.
             lease.extend(None).await?;
@@ -128,7 +125,6 @@ struct Attempt {
     options: LockOptions,
     /// The end of the wait for all locks together.
     deadline: Option<Instant>,
-    started: Moment,
 }
 
 impl Attempt {
@@ -150,11 +146,11 @@ impl Attempt {
         let begin = |wait| async move {
             let lock = LockOptions { wait: Some(wait), ..self.options.clone() };
             let options = RunOnceOptions { lock, ..RunOnceOptions::default() };
-            RunOnce::new(&self.handle, self.name.clone(), keep, options)?.begin().await
+            RunOnce::new(&self.handle, self.name.clone(), keep, options)?.begin_given().await
         };
         let Begun::Ours(lease) = try_then_wait(&self.client, || self.wait(), begin).await? else { return Ok(None) };
-        self.wait_for_readers().await?;
-        Ok(Some(JobGrant { fence: lease.fence(), lease }))
+        let writer = self.acquire_writer().await?;
+        Ok(Some(JobGrant { fence: lease.fence(), lease: Lease::combine(lease, writer) }))
     }
 
     async fn shared(&self, permits: Option<u32>) -> Result<JobGrant> {
@@ -171,24 +167,14 @@ impl Attempt {
         Ok(JobGrant { fence: turnstile.fence(), lease: Lease::combine(reader, permit) })
     }
 
-    /// Returns once there are no readers. The caller holds the plain lock, so no job can become one.
-    async fn wait_for_readers(&self) -> Result<()> {
-        // A backend without read-write locks has no readers.
-        let Ok(rw_lock) = RwLock::new(&self.handle, self.name.clone()) else { return Ok(()) };
-        // A restarted server may have forgotten a reader, and only an acquire is subject to the restart guard.
-        if let [backend] = &self.client.backends[..]
-            && self.sees_no_readers().await?
-            && backend.connection().restarted_at() < self.started
-        {
-            return Ok(());
-        }
+    /// Acquires the write lock, if the backend and the ACL have one. The caller holds the plain lock, so no job can become a reader.
+    async fn acquire_writer(&self) -> Result<Vec<Lease>> {
+        let Ok(rw_lock) = RwLock::new(&self.handle, self.name.clone()) else { return Ok(Vec::new()) };
         match self.acquire(rw_lock.write()).await {
-            Ok(writer) => writer.release_quietly().await,
             // An ACL for plain locks does not allow a write lock.
-            Err(error) if error.kind() == ErrorKind::Refused && self.sees_no_readers().await? => {}
-            Err(error) => return Err(error),
+            Err(error) if error.kind() == ErrorKind::Refused && self.sees_no_readers().await? => Ok(Vec::new()),
+            writer => Ok(vec![writer?]),
         }
-        Ok(())
     }
 
     /// Returns whether a majority reports that the read-write lock is free, and no server that replies disagrees.

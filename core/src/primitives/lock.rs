@@ -195,7 +195,7 @@ impl Lock {
         let with_keys = |name: &String| Ok((name.clone(), keys::for_mode(name, settings, self.mode)?));
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
         let blocks = self.blocks.iter().copied().map(HolderId::of_block);
-        let ids = blocks.chain(self.handle.request_id()).chain(self.handle.within.as_ref().map(|_| HolderId::Unknown));
+        let ids = blocks.chain(self.handle.holder_ids());
         let caller = Caller { ids: ids.collect(), is_standby: self.is_election, ..Caller::default() };
         Ok((locks, LockSettings { lock_delay: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
     }

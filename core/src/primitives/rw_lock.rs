@@ -5,7 +5,6 @@ use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
-use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::rollback::roll_back;
 use crate::options::LockOptions;
@@ -99,7 +98,7 @@ impl Lease {
             let _in_progress = client.track_acquire();
             let export = held.export().await?;
             let keys = keys::for_mode(&export.name, &client.settings, Mode::Read)?;
-            let lease = replace_token(client, &export, keys, Duration::ZERO, ClientState::refuses_all).await;
+            let lease = replace_token(client, &export, keys, Duration::ZERO).await;
             match &lease {
                 Ok(lease) => lease.first_lock().task_bodies.share(&held.task_bodies),
                 Err(_) => roll_back(client, held.keys(), &export.token, export.ttl, |_| true),

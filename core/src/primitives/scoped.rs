@@ -19,6 +19,8 @@ impl Lock {
     ///
     /// # Errors
     /// Those of [`Lock::acquire`], in which case `body` was not called, and:
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the output is or contains a future or a closure, which would run after the release.
+    ///   `body` was not called.
     /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost, so the work is incomplete or was not protected to its end. Any output of
     ///   `body` is discarded. [`Error::lost_reason`](crate::Error::lost_reason) returns the reason.
     ///
@@ -37,9 +39,9 @@ impl Lock {
     /// # Ok(()) }
     /// ```
     pub fn run<T, F: AsyncFnOnce(&Lease) -> T>(&self, body: F) -> impl Future<Output = Result<T>> + use<T, F> {
-        check_output::<T>();
         let acquire = self.acquire();
         async move {
+            check_output::<T>()?;
             let lease = acquire.await?;
             let _body = lease.begin_body()?;
             let output = lease.until_lost(async { body(&lease).await }).await;

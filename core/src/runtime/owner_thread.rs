@@ -1,6 +1,6 @@
 //! Tracks which thread acquired a lease, and whether that thread is still running.
 //!
-//! When the process exits or a client closes, a thread that is still running may be in the middle of its work, so its locks are not freed.
+//! When the process exits, a thread that is still running may be in the middle of its work, so its locks are not freed.
 //! Any thread may run the task that acquires a lease; [`with_current_owner`] lets that task remember its caller.
 #![allow(unsafe_code)]
 
@@ -115,11 +115,6 @@ impl OwnerThread {
         self.runs == Runs::EventLoop
     }
 
-    /// Returns whether this owner may be working while `caller` runs. A task can outlive the thread that it ran on.
-    pub(crate) fn runs_beside(&self, caller: Option<HolderId>) -> bool {
-        !self.is(caller) && (matches!(self.runs, Runs::Task(_)) || self.is_running())
-    }
-
     /// Returns whether the thread may still be working.
     pub(crate) fn is_running(&self) -> bool {
         if let Runs::HostThread(id) = self.runs {
@@ -189,7 +184,7 @@ pub fn end_host_threads(ids: impl IntoIterator<Item = u64>) {
 
 /// Makes `work` a call of the host's thread `id`, for a host whose threads are not the system's. IDs must never be reused.
 ///
-/// Pass `None` if any thread may receive the result. Neither `close` nor an exit then frees the lock of a lease that `work` acquires.
+/// Pass `None` if any thread may receive the result. No exit then frees the lock of a lease that `work` acquires.
 pub fn on_host_thread<F: Future>(id: Option<u64>, work: F) -> impl Future<Output = F::Output> {
     WithOwner { caller: Some(OwnerThread { thread: None, runs: Runs::HostThread(id) }), work }
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 pub struct Stats {
     /// Acquires in progress, including those that are waiting for another holder.
     pub waiting: u64,
-    /// Leases currently held.
+    /// Leases currently held. That includes renewed leases that were garbage-collected without a release.
     pub holding: u64,
     /// Attempts to acquire a lock: the sum of what [`Error::attempts`](crate::Error::attempts) counts, over all
     /// acquires.
@@ -38,7 +38,7 @@ pub struct Stats {
     pub cancelled: u64,
     /// Leases that were released, or dropped in Rust.
     pub released: u64,
-    /// Leases that were garbage-collected without a release.
+    /// Leases that were left to their TTL without a release, such as garbage-collected ones that are not renewed.
     pub abandoned: u64,
     /// Leases that were lost, by reason.
     pub lost: Losses,

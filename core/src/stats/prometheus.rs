@@ -30,7 +30,7 @@ impl Stats {
         ];
         page.counters("acquires_total", "Completed acquires.", "outcome", outcomes);
         page.scalar("released_total", "counter", "Leases released.", self.released);
-        let help = "Leases that were garbage-collected without a release.";
+        let help = "Leases that were left to their TTL without a release.";
         page.scalar("abandoned_total", "counter", help, self.abandoned);
         let lost = &self.lost;
         let reasons =

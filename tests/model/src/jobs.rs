@@ -53,25 +53,29 @@ pub struct Job {
 }
 
 impl Job {
-    /// Parses `x` (exclusive), `s` (shared), `p` (a permit) or `l` (`client.lock`).
+    /// Parses `x` (exclusive), `s` (shared), `p` (a permit), `l` (`client.lock`), `r` (a program's reader) or `o` (the exclusive job of
+    /// 0.1.3).
     pub fn parse(word: &str) -> Job {
         use {Lock::*, Step::*};
         let kind = word.parse().expect("one letter");
         let join = [Acquire(Plain), Acquire(Read), ConfirmPlain, Release(Plain)];
         let mut steps = match kind {
-            'x' => vec![Acquire(Plain), SkipWithoutReaders, Acquire(Write), Release(Write)],
+            'x' => vec![Acquire(Plain), Acquire(Write)],
+            'r' => vec![Acquire(Read)],
+            'o' => vec![Acquire(Plain), SkipWithoutReaders, Acquire(Write), Release(Write)],
             's' => join.to_vec(),
             'p' => [&[Acquire(Permit)], &join[..]].concat(),
             'l' => vec![Acquire(Plain)],
             _ => panic!("{word} is not a job"),
         };
-        steps.extend((kind != 'l').then_some(ConfirmAll));
+        steps.extend((!matches!(kind, 'l' | 'r')).then_some(ConfirmAll));
         Job { steps, fence_from: Plain, kind }
     }
 
     fn needs(&self) -> &'static [Lock] {
         match self.kind {
-            's' => &[Lock::Read],
+            'x' => &[Lock::Plain, Lock::Write],
+            's' | 'r' => &[Lock::Read],
             'p' => &[Lock::Read, Lock::Permit],
             _ => &[Lock::Plain],
         }
@@ -169,7 +173,12 @@ impl Jobs {
         let mut started =
             self.jobs.iter().enumerate().filter(|(j, it)| *j != i && usize::from(state.next[*j]) >= it.steps.len());
         started.find_map(|(j, other)| {
-            let conflict = job.kind == 'x' || other.kind == 'x';
+            let kinds = [job.kind, other.kind];
+            // A program's reader does not pass the turnstile, so it has no job's fence, and only the write lock excludes it.
+            if kinds.contains(&'r') {
+                return (kinds.contains(&'x') && state.holds(j, other.needs())).then_some(EXCLUSION);
+            }
+            let conflict = kinds.contains(&'x') || kinds.contains(&'o');
             if conflict && state.holds(j, other.needs()) {
                 return Some(EXCLUSION);
             }

@@ -27,6 +27,13 @@ fn invariants_hold_through_breaks_and_losses() {
 }
 
 #[test]
+fn invariants_hold_beside_readers_and_the_exclusive_job_of_the_last_release() {
+    for jobs in ["x r s", "x x r", "x o s", "x o p", "o r x"] {
+        assert_eq!(violated_invariant(jobs, 2, |_| {}), None, "{jobs}");
+    }
+}
+
+#[test]
 fn job_must_confirm_its_locks_after_the_last_wait() {
     for jobs in ["x s", "p x"] {
         assert_eq!(violated_invariant(jobs, 1, without(Step::ConfirmAll)), Some(HOLDS_ITS_LOCKS), "{jobs}");
@@ -40,7 +47,7 @@ fn shared_job_must_confirm_the_turnstile() {
 
 #[test]
 fn exclusive_job_must_wait_for_readers() {
-    assert_eq!(violated_invariant("x s", 0, |job| drop(job.steps.drain(1..4))), Some(EXCLUSION));
+    assert_eq!(violated_invariant("o s", 0, |job| drop(job.steps.drain(1..4))), Some(EXCLUSION));
 }
 
 #[test]

@@ -67,9 +67,32 @@ fn close_ends_the_retries_of_an_adoption() {
         server(0).freeze(FOREVER);
         let close = async {
             advance(ms(1_500)).await;
-            adopter.close(secs(20)).await
+            adopter.close(secs(1)).await
         };
-        let (adopted, _) = tokio::join!(takes(1_500..=1_500, adopter.adopt(&export)), close);
+        let (adopted, _) = tokio::join!(takes(2_500..=2_500, adopter.adopt(&export)), close);
         assert_eq!(assert_fails(ErrorKind::Closed, adopted).outcome(), Some(Outcome::Unknown));
     });
+}
+
+/// The first request uses up the string, so an adoption that has sent it must not be undone.
+#[test]
+fn a_drain_waits_for_an_adoption_in_flight_and_close_leaves_its_lock() {
+    for drain in [20, 0] {
+        case(Single, async || {
+            let adopter = client_with(|it| it.server_timeout(secs(5))).await;
+            let export = exported(&adopter, secs(30)).await;
+            server(0).freeze(ms(300));
+            let close = async {
+                advance(ms(100)).await;
+                adopter.close(secs(drain)).await
+            };
+            let adopt = async {
+                let adopted = adopter.adopt(&export).await;
+                advance(secs(2)).await;
+                assert!(server(0).has("lock:{a}"));
+                adopted.map(|lease| assert!(lease.held())).map_err(|error| error.kind())
+            };
+            assert_eq!(tokio::join!(adopt, close).0, if drain > 0 { Ok(()) } else { Err(ErrorKind::Closed) });
+        });
+    }
 }

@@ -9,7 +9,6 @@ fn job(client: &Process, keep: u64, options: RunOnceOptions) -> RunOnce {
 
 async fn begin(job: &RunOnce) -> quorlock::Lease {
     let Begun::Ours(lease) = job.begin().await.unwrap() else { panic!("the job has not run") };
-    bridge::mark_in_use(&lease);
     lease
 }
 
@@ -80,8 +79,8 @@ fn a_multi_lock_keeps_its_first_reason_and_its_other_locks_until_the_release() {
 
 #[test]
 fn a_drain_waits_for_the_intact_locks_of_a_lost_multi_lock() {
-    // Without a drain, close frees them. Otherwise it waits for the release, or for their expiry.
-    for (drain, work, ends) in [(0, 100, 2..=10), (60, 5, 5000..=5010), (60, 100, 29_990..=30_010)] {
+    // It waits for the release, or for their expiry.
+    for (drain, work, ends) in [(60, 5, 5000..=5010), (60, 100, 29_990..=30_010)] {
         case(Single, async || {
             let client = client().await;
             let lease = client.lock_all(["a", "b"], LockOptions::default()).unwrap().acquire().await.unwrap();
@@ -308,6 +307,48 @@ fn a_minority_that_has_just_frozen_delays_neither_a_multi_lock_nor_an_export() {
             advance(secs(15)).await;
             server(0).freeze(FOREVER);
             lease.confirm().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn close_frees_no_lock() {
+    for drain in [0, 1] {
+        cases([Single, Quorum(3)], async || {
+            let client = client().await;
+            let (lease, _forgotten) = (client.lock("a").acquire().await.unwrap(), client.lock("b").acquire().await.unwrap());
+            client.close(secs(drain)).await.unwrap();
+            advance(secs(20)).await;
+            assert!(servers().all(|it| it.has("lock:{a}") && it.has("lock:{b}")));
+            assert_fails(ErrorKind::Lost, lease.release().await);
+            advance(ms(10)).await;
+            assert!(servers().all(|it| !it.has("lock:{a}") && it.has("lock:{b}")));
+            advance(secs(10)).await;
+            assert!(servers().all(|it| !it.has("lock:{b}")));
+        });
+    }
+}
+
+#[test]
+fn a_collected_lease_is_renewed_until_it_ends() {
+    for (renew, max_hold, held_after) in [(true, None, 600), (true, Some(secs(100)), 90), (false, None, 20)] {
+        cases([Single, Quorum(3)], async || {
+            let client = client().await;
+            let options = LockOptions { renew: Some(renew), max_hold, ..LockOptions::default() };
+            let lease = std::sync::Arc::new(client.lock_with("a", options).unwrap().acquire().await.unwrap());
+            let kept = std::sync::Arc::downgrade(&lease);
+            bridge::keep_collected(lease);
+            assert_eq!((kept.strong_count() > 0, client.stats().abandoned), (renew, u64::from(!renew)));
+            advance(secs(held_after)).await;
+            assert!(servers().all(|it| it.has("lock:{a}")));
+            assert_eq!(logged("dropped without release").len(), 1);
+            if renew && max_hold.is_none() {
+                client.close(ms(0)).await.unwrap();
+                advance(secs(15)).await;
+                assert!(servers().all(|it| it.has("lock:{a}")), "its work may still be running");
+            }
+            advance(secs(16)).await;
+            assert!(servers().all(|it| !it.has("lock:{a}")) && kept.strong_count() == 0);
         });
     }
 }

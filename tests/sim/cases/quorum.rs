@@ -103,17 +103,17 @@ fn waiters_give_up_servers_that_make_no_majority() {
 }
 
 #[test]
-fn close_releases_leases_and_ends_waits_although_a_server_is_frozen() {
+fn close_ends_leases_and_waits_although_a_server_is_frozen() {
     case(Quorum(3), async || {
         let (client, _holder) = (client_with(|it| it.server_timeout(secs(5))).await, holder().await);
         let leases = join_all((0..20).map(|number| client.lock(format!("b{number}")).acquire())).await;
         let wait = queue_up(&client).await;
         server(2).freeze(FOREVER);
-        let are_free = || (0..20).all(|number| servers().take(2).all(|it| !it.has(&format!("lock:{{b{number}}}"))));
-        let (closed, waited, ()) =
-            tokio::join!(takes(2..=5_010, client.close(ms(0))), takes(0..=0, wait), takes(1..=2, until(are_free)));
+        let (closed, waited) = tokio::join!(takes(0..=5_010, client.close(ms(0))), takes(0..=0, wait));
         closed.unwrap();
         assert_fails(Closed, waited);
         assert!(leases.into_iter().all(|lease| lease.unwrap().lost_reason() == Some(LostReason::Closed)));
+        let are_free = || (0..20).all(|number| servers().take(2).all(|it| !it.has(&format!("lock:{{b{number}}}"))));
+        takes(1..=2, until(are_free)).await;
     });
 }

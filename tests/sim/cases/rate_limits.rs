@@ -26,7 +26,7 @@ fn a_bucket_refills_evenly() {
 /// Tokens may return 1/64 of the period late.
 #[test]
 fn a_strict_limit_refills_after_its_period() {
-    cases([Single, Quorum(3)], async || {
+    case(Single, async || {
         let limit = five_in_ten_seconds(&client().await).strict().unwrap();
         assert!(limit.take(5).await.unwrap().allowed);
         assert!(takes(10_000..=10_160, limit.acquire(1, Wait::Forever)).await.unwrap().allowed);
@@ -91,7 +91,7 @@ fn exhaust(client: &Process, limit: &RateLimit) -> Rc<RefCell<Vec<Millis>>> {
 #[test]
 fn a_combined_limit_is_served_although_others_use_up_each_limit_alone() {
     for (strict, in_one_client) in [(false, false), (false, true), (true, false), (true, true)] {
-        cases([Single, Quorum(3)], async || {
+        cases([Single, Quorum(3)].into_iter().filter(|it| !strict || matches!(it, Single)), async || {
             let (client, other) = (client().await, client().await);
             let rivals = if in_one_client { &client } else { &other };
             let limits = [("a", 5), ("b", 7)];
@@ -185,5 +185,37 @@ fn only_four_waiters_reserve_tokens_that_are_over_200_ms_away() {
             let ahead = server(0).ttl(&format!("lock:{{{name}}}:rate")).as_millis() as u64 * rate.limit / 1_000;
             assert!(reservations.contains(&ahead), "{ahead} tokens are reserved");
         }
+    });
+}
+
+/// A name has one stream of tokens, so each call counts twice.
+#[test]
+fn a_limit_per_second_does_not_refill_one_per_hour_of_the_same_name() {
+    cases([Single, Quorum(3)], async || {
+        let (gateway, service) = (client().await, client().await);
+        let per_second = gateway.rate_limit("a", Rate { limit: 10, per: secs(1), ..Rate::default() }).unwrap();
+        let per_hour = service.rate_limit("a", Rate { limit: 20, per: secs(3600), ..Rate::default() }).unwrap();
+        let mut passed = 0;
+        for _ in 0..80 {
+            passed += u32::from(per_second.take(1).await.unwrap().allowed && per_hour.take(1).await.unwrap().allowed);
+            advance(secs(2)).await;
+        }
+        assert!((10..=20).contains(&passed), "{passed}");
+        advance(secs(3600)).await;
+        assert!(servers().all(|it| !it.keys().iter().any(|key| key.contains(":rate"))));
+    });
+}
+
+#[test]
+fn many_periods_under_one_name_do_not_displace_the_slowest() {
+    case(Single, async || {
+        let client = client().await;
+        let limit = |per| client.rate_limit("a", Rate { limit: 1, per: secs(per), ..Rate::default() }).unwrap();
+        assert!(limit(86_400).take(1).await.unwrap().allowed);
+        for per in (1..=30).rev() {
+            advance(secs(per + 2)).await;
+            let _ = limit(per).take(1).await.unwrap();
+        }
+        assert!(!limit(86_400).take(1).await.unwrap().allowed);
     });
 }

@@ -15,15 +15,12 @@ const PERIOD: Millis = 1_000;
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Kind {
     Bucket,
-    Strict,
     BurstOfOne,
     /// The same rate, stated for 60 periods, with a burst of two.
     LongPeriod,
     Batched,
     TwoBuckets,
-    StrictAndBucket,
     WaitingBucket,
-    WaitingStrict,
 }
 use Kind::*;
 
@@ -44,9 +41,8 @@ fn limit_of(client: &Process, kind: Kind, per: Duration) -> RateLimit {
     let rate = Rate { limit: LIMIT, per, burst, batch };
     let rate = if kind == LongPeriod { Rate { limit: 60 * LIMIT, per: 60 * per, burst: Some(2), batch } } else { rate };
     let first = client.rate_limit("a", rate).unwrap();
-    let first = if matches!(kind, Strict | StrictAndBucket | WaitingStrict) { first.strict().unwrap() } else { first };
     let second = client.rate_limit("b", Rate { limit: 3 * LIMIT, per, ..Rate::default() }).unwrap();
-    if matches!(kind, TwoBuckets | StrictAndBucket) { first.plus(&second, 2).unwrap() } else { first }
+    if kind == TwoBuckets { first.plus(&second, 2).unwrap() } else { first }
 }
 
 /// Starts three clients that together call `per_second` times a second, at random. Returns when each token was granted.
@@ -67,7 +63,7 @@ async fn offer(kind: Kind, per: Duration, per_second: u64, sites: bool) -> Rc<Re
             let (limit, client) = &callers[rng.usize(..3)];
             let (limit, times) = (limit.clone(), times.clone());
             drop(client.spawn(async move {
-                let waits = matches!(kind, WaitingBucket | WaitingStrict);
+                let waits = kind == WaitingBucket;
                 let decision = if waits { limit.acquire(1, ms(300)).await } else { limit.take(1).await };
                 times.borrow_mut().extend(decision.is_ok_and(|it| it.allowed).then(now));
             }));
@@ -129,7 +125,7 @@ fn an_overloaded_limit_holds_its_rate_after_a_rolling_restart() {
 
 #[test]
 fn below_the_limit_a_call_sends_one_request_to_each_server() {
-    for kind in [Bucket, Strict, TwoBuckets, WaitingBucket] {
+    for kind in [Bucket, TwoBuckets, WaitingBucket] {
         case(Quorum(5), async || {
             let limit = limit_of(&client().await, kind, ms(PERIOD));
             assert!(limit.take(1).await.unwrap().allowed);
@@ -159,7 +155,7 @@ async fn spend_on_a_minority(limit: &RateLimit) {
 fn a_correction_neither_delays_its_call_nor_is_sent_again() {
     case(Quorum(5), async || {
         let client = client().await;
-        let limit = limit_of(&client, Strict, secs(3_600));
+        let limit = limit_of(&client, Bucket, secs(3_600));
         spend_on_a_minority(&limit).await;
         let start = now();
         assert!(takes(2..=2, limit.take(1)).await.unwrap().allowed);
@@ -204,7 +200,7 @@ fn charges_put_a_bucket_at_most_one_period_beyond_its_limit() {
 
 #[test]
 fn a_spent_limit_stays_spent_through_a_rolling_restart() {
-    for kind in [Bucket, Strict, StrictAndBucket] {
+    for kind in [Bucket, TwoBuckets] {
         case(Quorum(5), async || {
             let grants = offer(kind, secs(3_600), 20, false).await;
             advance(secs(2)).await;
@@ -227,15 +223,8 @@ mod slow {
     }
 
     #[test]
-    fn an_overloaded_strict_limit_holds_its_rate() {
-        // Its tokens pass in groups of five, so at a low load a short run gains or loses a whole group.
-        assert_holds_its_rate(&[Strict], &STATES, 4, 40);
-        assert_holds_its_rate(&[Strict], &STATES, 50, 12);
-    }
-
-    #[test]
     fn other_overloaded_limits_hold_their_rates() {
-        let kinds = [BurstOfOne, LongPeriod, Batched, TwoBuckets, StrictAndBucket, WaitingBucket, WaitingStrict];
+        let kinds = [BurstOfOne, LongPeriod, Batched, TwoBuckets, WaitingBucket];
         assert_holds_its_rate(&kinds, &[Healthy, Restarted], 20, 12);
     }
 }

@@ -102,7 +102,7 @@ async fn assert_remaining(limit: &RateLimit, start: Stopwatch, expected: &[(Mill
 
 #[test]
 fn a_refund_leaves_earlier_and_later_tokens_their_times() {
-    cases(ONE_AND_THREE, async || {
+    case(Single, async || {
         let (client, start) = (client().await, Stopwatch::start());
         take_at(&client, start, 0, 3).await;
         let own = take_at(&client, start, 4_000, 3).await;
@@ -130,16 +130,15 @@ mod slow {
     use super::*;
 
     #[test]
-    fn refunds_keep_the_rate_of_a_combined_limit_and_of_a_quorum() {
+    fn refunds_keep_the_rate_of_a_combined_limit() {
         case(Single, async || assert_uses_its_rate(TakesCombined).await);
-        case(Quorum(3), async || assert_uses_its_rate(Takes).await);
     }
 
     /// Many refunds overtake earlier ones, and some come after their tokens have left the window.
     #[test]
     fn no_window_overflows_with_late_refunds() {
         for caller in [Takes, TakesCombined, Waits] {
-            cases(ONE_AND_THREE, async || {
+            case(Single, async || {
                 let (used, denied) = offer(caller, 70, 0..=PERIOD + 400).await;
                 assert!(used >= 20 && denied > 0, "the limit was not exhausted");
             });

@@ -2,7 +2,7 @@
 
 use crate::clock::{SECOND, Us};
 use crate::faults::Kind;
-use crate::plan::{FLOOD_SEEDS, PERMITS, Plan, RATE, pick, seeded_rng};
+use crate::plan::{FLOOD_SEEDS, PERMITS, Plan, RATE, Servers, pick, seeded_rng};
 
 /// The options that all clients of a seed share.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +63,7 @@ impl SharedConfig {
             max_attempts: pick(rng, &[None, None, Some(1), Some(2)]),
             forgets: rng.bool(),
             rate_use,
-            strict: rate_use != Batch && rng.bool(),
+            strict: rate_use != Batch && rng.bool() && !matches!(plan.servers, Servers::Quorum(_) | Servers::Misconfigured),
         }
     }
 }

@@ -257,6 +257,7 @@ mod every_version {
             next.extend(None).unwrap();
             next.confirm().unwrap();
             assert!(next.release().unwrap());
+            assert!(lease.release().is_err());
             a.close(ms(0)).unwrap();
             b.close(ms(0)).unwrap();
         }

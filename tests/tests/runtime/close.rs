@@ -59,12 +59,13 @@ fn closing_again_does_not_wait_for_holders() {
         client.close(ms(0)).unwrap();
         closing.join().unwrap();
     });
-    assert_eq!(lease.ensure_held().unwrap_err().kind(), ErrorKind::Lost);
+    assert!(server.exists("lock:{order}"));
+    assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Lost);
     assert!(!server.exists("lock:{order}"));
 }
 
 #[test]
-fn close_leaves_another_threads_lock_until_that_thread_ends_its_lease() {
+fn close_leaves_each_lock_until_its_holder_ends_the_lease() {
     let server = Server::start();
     let ends: [fn(quorlock::blocking::Lease); 2] =
         [|lease| assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Lost), drop];
@@ -75,11 +76,12 @@ fn close_leaves_another_threads_lock_until_that_thread_ends_its_lease() {
             let client = client.clone();
             move || client.lock("stock").acquire().unwrap()
         });
-        let _stock = of_ended_thread.join().unwrap();
+        let stock = of_ended_thread.join().unwrap();
         on_another_thread(|| client.close(ms(50)).and_then(|()| client.close(ms(0)))).unwrap();
         assert_eq!(lease.as_async().lost_reason(), Some(LostReason::Closed));
-        assert!(server.exists("lock:{order}") && !server.exists("lock:{stock}"));
+        assert!(server.exists("lock:{order}") && server.exists("lock:{stock}"));
         end(lease);
+        end(stock);
         eventually("the lock is free and the client is gone", || {
             !server.exists("lock:{order}") && server.clients().is_empty()
         });
@@ -110,14 +112,14 @@ fn close_leaves_the_lock_of_a_running_function() {
 }
 
 #[test]
-fn close_leaves_the_lock_of_another_task_on_the_same_thread() {
+fn close_leaves_the_locks_of_its_own_task_and_of_others() {
     let server = Server::start();
     let client = quorlock::Client::new(server.url()).unwrap();
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let _own = client.lock("own").acquire().await.unwrap();
         let lease = tokio::spawn(client.lock("order").acquire()).await.unwrap().unwrap();
         client.close(ms(0)).await.unwrap();
-        assert!(server.exists("lock:{order}") && !server.exists("lock:{own}"));
+        assert!(server.exists("lock:{order}") && server.exists("lock:{own}"));
         assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Lost);
         assert!(!server.exists("lock:{order}"));
     });

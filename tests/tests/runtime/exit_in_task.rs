@@ -44,7 +44,7 @@ fn the_locks_of_other_tasks_stay_taken_while_their_bodies_are_open() {
         let all = client.lock_all(["all/1", "all/2"], LockOptions::default()).unwrap();
         let election = client.election("election", Default::default()).unwrap();
         let once = client.run_once("once", ms(60_000), RunOnceOptions::default()).unwrap();
-        let scheduled = client.scheduled("scheduled").cron("@yearly").build().unwrap();
+        let scheduled = client.scheduled("scheduled").cron("@yearly").tz("UTC").build().unwrap();
         tokio::spawn(client.lock("lock").run(async move |_| work::<()>(a).await));
         tokio::spawn(all.run(async move |_| work::<()>(b).await));
         tokio::spawn(async move { election.run(move |_| work::<()>(c.clone())).await });

@@ -1,31 +1,37 @@
-//! A body that returns its work instead of doing it causes one warning.
+//! A body that returns its work instead of doing it is refused before it runs.
 
 use quorlock::blocking::Client;
-use quorlock_tests::events;
-use std::any::type_name;
+use quorlock::{ErrorKind, Result};
 use std::pin::Pin;
 
-fn warnings<T>(_output: &T) -> usize {
-    events("output", type_name::<T>()).len()
+#[track_caller]
+fn assert_refused<T>(result: Result<T>) {
+    let error = result.err().expect("an error");
+    assert!(error.kind() == ErrorKind::Invalid && error.message().contains("unfinished work"), "{error}");
 }
 
 #[test]
-fn a_future_or_a_lazy_iterator_is_reported_once_and_a_value_is_not() {
+fn a_future_or_a_lazy_iterator_is_refused_and_a_value_is_not() {
     async fn pay() {}
 
-    // This starts the recording.
-    warnings(&());
     let client = Client::new("memory://unfinished-work").unwrap();
     let lock = client.lock("a");
-    for _ in 0..2 {
-        assert_eq!(warnings(&lock.run(|_| async {}).unwrap()), 1);
-        assert_eq!(warnings(&lock.run(|_| pay()).unwrap()), 1);
-        assert_eq!(warnings(&lock.run(|_| Box::pin(pay()) as Pin<Box<dyn Future<Output = ()>>>).unwrap()), 1);
-        assert_eq!(warnings(&lock.run(|_| (0..3).map(|n| n + 1)).unwrap()), 1);
-    }
-    let receipt = lock.run(|_| {
+    assert_refused(lock.run(|_| async {}));
+    assert_refused(lock.run(|_| pay()));
+    assert_refused(lock.run(|_| Box::pin(pay()) as Pin<Box<dyn Future<Output = ()>>>));
+    assert_refused(lock.run(|_| (0..3).map(|n| n + 1)));
+    assert_refused(client.election("a", Default::default()).unwrap().run(|_| pay()));
+    assert_refused(client.scheduled("a").cron("* * * * *").build().unwrap().run(|_, _| Ok(pay())));
+    assert_refused(client.atomic().transaction(["a"], Default::default(), |_| Ok(pay())));
+    assert_refused(quorlock_tests::run(client.as_async().lock("a").run(async |_| pay())));
+    assert_eq!(client.stats().acquired, 0);
+
+    struct FollowUp(Pin<Box<dyn Future<Output = ()>>>);
+    drop(lock.run(|_| FollowUp(Box::pin(pay()))).unwrap().0);
+    assert_eq!(lock.run(|_| std::future::ready(1)).unwrap().into_inner(), 1);
+    lock.run(|_| {
         struct Receipt;
         vec![Receipt]
-    });
-    assert_eq!(warnings(&receipt.unwrap()), 0);
+    })
+    .unwrap();
 }

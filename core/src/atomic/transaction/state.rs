@@ -235,14 +235,13 @@ impl State {
         }
     }
 
-    /// Ends the transaction without waiting, and returns whether that discards queued commands.
-    pub(super) fn abort(self: &Arc<State>) -> bool {
+    /// Ends the transaction without waiting.
+    pub(super) fn abort(self: &Arc<State>) {
         let ended = std::mem::replace(&mut *self.progress.locked(), Progress { aborted: true, ..Progress::default() });
         if !ended.aborted && !self.lacks_connection() {
             let state = self.clone();
             self.context.process.spawn(async move { state.discard().await });
         }
-        !ended.queued.is_empty()
     }
 
     fn error(&self, operation: &str, error: UpdateError, started: Moment) -> Error {

@@ -4,9 +4,9 @@ use super::left_locks::ExitRelease;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
-use crate::lease::holding::machine::{End, Event, Free};
+use crate::lease::holding::machine::{End, Event};
 use crate::net::adaptive_timeout::SINGLE_SERVER_TIMEOUT;
-use crate::options::{HolderId, MAX_DURATION};
+use crate::options::MAX_DURATION;
 use crate::runtime::{ShutdownCause, events, owner_thread::OwnerThread, sync::Locked};
 use crate::{error::LostReason, quorum::context::Stage};
 use futures_util::future::{join, join_all};
@@ -20,20 +20,15 @@ const MIN_TIME_TO_UNDO: Duration = SINGLE_SERVER_TIMEOUT.saturating_mul(2);
 
 impl ClientState {
     /// Starts the shutdown, and returns the rest of it, which must run to completion. See [`Client::close`](crate::Client::close).
-    ///
-    /// `idle` is the thread or task that waits for it, and so does not work under its bare leases.
-    pub(in crate::lease) fn close(
-        self: Arc<Self>,
-        drain: Duration,
-        idle: Option<HolderId>,
-    ) -> impl Future<Output = ()> {
+    pub(in crate::lease) fn close(self: Arc<Self>, drain: Duration) -> impl Future<Output = ()> {
         self.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
         async move {
             if !drain.is_zero() {
                 let _ = tokio::time::timeout(drain.min(MAX_DURATION), self.wait_idle(0)).await;
             }
             self.advance_to(Stage::Closed);
-            self.release_and_disconnect(self.end_leases(idle), Vec::new()).await;
+            self.end_leases();
+            self.release_and_disconnect(Vec::new(), Vec::new()).await;
             if self.stage() < Stage::Disconnected {
                 self.process.spawn(async move {
                     self.left_locks.wait_for_holders().await;
@@ -44,33 +39,29 @@ impl ClientState {
         }
     }
 
-    /// Reports every lease as lost, and returns those whose locks must be released.
-    fn end_leases(&self, idle: Option<HolderId>) -> Vec<Arc<HeldLock>> {
+    /// Reports every lease as lost. Their holders, the exit or the TTL free the locks.
+    fn end_leases(&self) {
         let mut lost = 0;
-        let to_release = self.leases_where(|lock| {
-            let actions = lock.handle(Event::Close { owner_works: lock.owner.runs_beside(idle) });
-            if actions.ended == Some(End::Lost(LostReason::Closed)) && lock.is_first_lost() {
+        for lock in self.leases_from(0) {
+            if lock.handle(Event::Close).ended == Some(End::Lost(LostReason::Closed)) && lock.is_first_lost() {
                 lost += 1;
                 if lost <= MAX_LOSS_WARNINGS {
                     lock.warn_of_loss(LostReason::Closed);
                 }
             }
-            actions.free == Some(Free::Confirmed)
-        });
+        }
         if lost > MAX_LOSS_WARNINGS {
             events::warn!(count = (lost - MAX_LOSS_WARNINGS), "more leases lost: the client was closed");
         }
-        to_release
     }
 
     /// See [`bridge::begin_drain`](crate::bridge::begin_drain).
     pub(crate) fn begin_drain(self: Arc<Self>, drain: Duration, own: &[&Arc<HeldLock>], is_interrupted: bool) -> bool {
         // The drain starts first, so that no lease is granted to this thread after the check.
         let caller = OwnerThread::current().id();
-        let close = self.clone().close(drain, caller);
+        let close = self.clone().close(drain);
         let of_thread = self.leases_where(|lock| lock.owner.is(caller));
         let own = own.iter().copied().filter(|lock| Arc::ptr_eq(&lock.client, &self));
-        own.clone().chain(&of_thread).for_each(|lock| _ = lock.handle(Event::Use));
         let delays_drain = |lock: &&Arc<HeldLock>| {
             lock.is_in_transaction() || !lock.released() && !self.leases_with(lock.token(), 1).is_empty()
         };
@@ -92,11 +83,6 @@ impl ClientState {
 
     /// See [`bridge::wait_for_drain`](crate::bridge::wait_for_drain).
     pub(crate) async fn wait_for_drain(&self, enclosing: &[&Lease]) {
-        if self.stage() == Stage::Draining {
-            // The `close` that follows may overtake the end of the drain, and must not free these either.
-            let caller = OwnerThread::current().sole_id();
-            self.leases_where(|lock| lock.owner.is(caller)).iter().for_each(|lock| _ = lock.handle(Event::Use));
-        }
         self.wait_for_drain_beside(|lock| enclosing.iter().any(|lease| lease.locks().any(|it| Arc::ptr_eq(it, lock))))
             .await;
     }

@@ -1,5 +1,6 @@
 //! [`Lease`], the program's handle to one or more held locks.
 
+pub(crate) mod collected;
 pub(crate) mod early_release;
 mod lease;
 mod loss;

@@ -6,8 +6,6 @@ use crate::backend::{keys::Keys, mode::Mode};
 use crate::error::{Error, ErrorKind, Result, excerpt};
 use crate::lease::client_state::ClientState;
 use crate::lease::holding::HeldLock;
-use crate::lease::holding::machine::Event;
-use crate::runtime::owner_thread::OwnerThread;
 use std::sync::{Arc, Weak};
 
 /// How the locks of a lease relate to those of an acquire.
@@ -60,9 +58,6 @@ impl Within {
         }
         if let Some(ended) = locks.iter().find(|lock| !lock.held()) {
             return Err(if ended.lost_reason().is_some() { ended.lost_error() } else { released() });
-        }
-        if !locks[0].owner.is(OwnerThread::current().id()) {
-            locks.iter().for_each(|lock| _ = lock.handle(Event::Use));
         }
         match coverage(locks, wanted) {
             Coverage::None if level.is_open() => Ok(None),

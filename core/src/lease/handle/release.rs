@@ -52,6 +52,12 @@ impl Lease {
         self.locks().zip(due)
     }
 
+    /// Releases all locks but the first, which stays held.
+    pub(crate) async fn release_others(&self) -> Result<()> {
+        let release = |lock| release(lock, HeldLock::must_release_after(lock, Event::Release));
+        join_all(self.others.iter().map(release)).await.into_iter().try_for_each(|released| released.map(drop))
+    }
+
     /// Releases a lease that a call has acquired but does not return. A drop would release it later, and the caller's next attempt could
     /// find the lock busy. A failed release continues in the background.
     pub(crate) async fn release_quietly(&self) {
@@ -88,9 +94,6 @@ impl Lease {
     }
 
     /// Stops renewing the lease, logs a warning, and lets the lock expire with its TTL.
-    ///
-    /// Bindings call this when a lease is garbage-collected. They must not release it, because the program may still
-    /// rely on the lock.
     #[doc(hidden)]
     pub fn abandon(&self) {
         if !self.is_inherited() && self.exit_level(true) == Exit::Last {

@@ -1,10 +1,10 @@
 //! A lease that a binding's handle shares with its pending calls. The handle decides when it ends, and no drop blocks the executor.
 
-use super::lease::Lease;
+use super::{collected::keep_collected, lease::Lease};
 use crate::lease::holding::machine::Event;
 use crate::runtime::executor;
 use futures_util::FutureExt;
-use std::{ops::Deref, sync::Arc};
+use std::{borrow::Borrow, ops::Deref, sync::Arc};
 
 /// A reference to a [`Lease`]. Dropping the last one releases it.
 pub struct SharedLease {
@@ -33,6 +33,12 @@ impl Deref for SharedLease {
     }
 }
 
+impl Borrow<Lease> for SharedLease {
+    fn borrow(&self) -> &Lease {
+        self
+    }
+}
+
 impl SharedLease {
     /// Does what dropping a [`Lease`] does, even if calls still refer to it: removes its callback, and releases it in the background.
     pub fn release_in_background(self) {
@@ -43,9 +49,9 @@ impl SharedLease {
         }
     }
 
-    /// Like [`Lease::abandon`], but nothing releases the lock afterwards: no exit, signal or `close`. It removes the loss callback, and
+    /// Like [`keep_collected`], but nothing releases the lock afterwards: neither an exit nor a signal. It removes the loss callback, and
     /// does not wait for one that is running.
-    pub fn leave_to_expire(mut self) {
+    pub fn finalize(mut self) {
         if self.first_lock().client.process.is_current() {
             match self.level() {
                 Some(level) => drop(level.callback.take()),
@@ -55,7 +61,7 @@ impl SharedLease {
             if self.level().is_none_or(|level| level.is_open()) {
                 self.handle(Event::LeaveToExpire);
             }
-            self.abandon();
+            keep_collected(Arc::new(self.clone()));
         }
         self.drop_without_waiting();
     }

@@ -4,9 +4,9 @@
 
 use super::held_lock::HeldLock;
 use super::machine::{End, LeaseState};
-use crate::error::{Error, ErrorKind, LostReason, Result, ServerReport, summary};
+use crate::error::{Error, ErrorKind, LostReason, Result, ServerReport, TransactionOutcome, summary};
 use crate::runtime::{events, sync::Locked};
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
 impl HeldLock {
     pub(crate) fn ensure_held(self: &Arc<Self>) -> Result<()> {
@@ -29,7 +29,7 @@ impl HeldLock {
     /// Adds what the lease knows to a Lost error that a request has found.
     pub(crate) fn as_loss(self: &Arc<Self>, error: Error) -> Error {
         let reason = self.lost_reason().unwrap_or(LostReason::Expired);
-        error.with_lost_reason(reason).with_transaction_outcome(*self.last_transaction.locked())
+        error.with_lost_reason(reason).with_transaction_outcome(self.transaction_outcome())
     }
 
     fn describe_loss(&self, reason: LostReason) -> Error {
@@ -93,10 +93,16 @@ impl HeldLock {
         }
     }
 
+    /// A lease without a transaction of its own may enclose that of another lock, so `None` means that none has run in this process.
+    fn transaction_outcome(&self) -> Option<TransactionOutcome> {
+        let other_has_run = self.client.process.transaction_steps.load(Ordering::Relaxed) != self.transaction_steps;
+        self.last_transaction.locked().or(other_has_run.then_some(TransactionOutcome::Unknown))
+    }
+
     /// Creates the error `lease on "NAME" WHAT`.
     fn lease_error(&self, kind: ErrorKind, what: &str) -> Error {
         self.named(Error::about(kind, "lease on".to_owned(), format_args!(" {what}")))
-            .with_transaction_outcome(*self.last_transaction.locked())
+            .with_transaction_outcome(self.transaction_outcome())
     }
 
     /// Adds the lock's name and label to an error.

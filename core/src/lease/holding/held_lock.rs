@@ -44,6 +44,8 @@ pub(crate) struct HeldLock {
     pub(in crate::lease) callback: Callback,
     /// What became of the latest fenced transaction, for the lease's errors.
     pub last_transaction: Mutex<Option<TransactionOutcome>>,
+    /// [`Process::transaction_steps`] at the grant.
+    pub(super) transaction_steps: u64,
     /// Whether the lease is that of a job or an election, or may have been before its adoption.
     pub(in crate::lease) forbids_early_release: AtomicBool,
     /// Set in a lease's first lock once it is released after a claim. It counts the releases that have no result yet.
@@ -123,6 +125,7 @@ impl HeldLock {
             quorum,
             callback: Callback::default(),
             last_transaction: Mutex::default(),
+            transaction_steps: client.process.transaction_steps.load(Ordering::Relaxed),
             forbids_early_release: AtomicBool::new(false),
             early_releases: OnceLock::new(),
         });
@@ -157,7 +160,7 @@ impl HeldLock {
         // A release does both later, on the runtime, where waking costs no system call.
         if actions.stopped && actions.ended.is_some() {
             self.changed.notify_waiters();
-            if !matches!(actions.custody, Some(Custody::AsIfHeld { .. })) {
+            if !matches!(actions.custody, Some(Custody::AsIfHeld)) {
                 self.client.unregister(self);
             }
         } else if actions.wake_watchdog {

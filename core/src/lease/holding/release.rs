@@ -184,7 +184,7 @@ impl HeldLock {
         let (client, validity) = (&self.client, state.validity());
         let (until, at_exit) = (validity.kept_until, || Some(Box::new(self.exit_release_in(state))));
         let left = match custody {
-            Custody::AsIfHeld { .. } | Custody::HolderOrExit => {
+            Custody::AsIfHeld | Custody::HolderOrExit => {
                 let connections = Some(Arc::new(AwaitsHolder(self.clone())) as _);
                 LeftLock { until: until + validity.lock_delay, at_exit: at_exit(), connections }
             }

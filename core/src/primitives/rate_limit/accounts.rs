@@ -8,7 +8,7 @@ use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The most limits that one client keeps an account for. An account is never dropped, because a new one would not know the old takes.
@@ -19,8 +19,8 @@ const MAX_ACCOUNTS: usize = 1024;
 pub(super) struct TakenAt {
     /// By the client's clock.
     pub moment: Moment,
-    /// By the clock of each server that counted them, in microseconds. Servers that answer late are filled in later.
-    pub times: Arc<[OnceLock<i64>]>,
+    /// By the server's clock, in microseconds.
+    pub time_us: Option<i64>,
 }
 
 /// The tokens of one limit that were taken and not returned.

@@ -92,11 +92,10 @@ impl RateLimit {
         let (client, acquiring) = (client.clone(), Some(AcquireGuard::new(client.clone())));
         // The request completes even if the caller cancels, because only its reply shows whether there are tokens to return.
         runtime::run_to_completion(Box::pin(async move {
-            let QuorumReply { decision, positions, disagreement, .. } =
+            let QuorumReply { decision, positions, .. } =
                 limit.request_tokens_between(&client, tokens, tokens, earliest..=latest).await?;
-            let is_sound = limit.is_sound(disagreement);
             let share = decision.allowed.then(|| Share { limit, client, tokens, positions, acquiring });
-            Ok((share.filter(|_| is_sound), decision))
+            Ok((share, decision))
         }))
         .await
     }

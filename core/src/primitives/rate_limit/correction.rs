@@ -20,24 +20,12 @@ pub(super) struct Grant {
     pub due_in: Duration,
 }
 
-/// Where each server has counted the tokens, so that they can be returned: its [`RateReply::position`] and [`RateReply::time_us`].
-#[derive(Clone)]
-pub(super) struct Receipts {
-    pub positions: Arc<[OnceLock<i64>]>,
-    pub times: Arc<[OnceLock<i64>]>,
+/// Keeps the [`RateReply::position`] at which a server has counted the tokens, so that they can be returned.
+fn record(position: &OnceLock<i64>, reply: &RateReply) {
+    reply.position.inspect(|value| _ = position.set(*value));
 }
 
-impl Receipts {
-    fn record(&self, server: usize, reply: &RateReply) {
-        for (known, value) in [(&self.positions, reply.position), (&self.times, reply.time_us)] {
-            if let Some(value) = value {
-                known[server].get_or_init(|| value);
-            }
-        }
-    }
-}
-
-/// Records the receipts so far. In the background, it then awaits the other replies, and sends each outvoted server one correction.
+/// Records each server's position so far. In the background, it then awaits the other replies, and sends each outvoted server one correction.
 /// A server that has failed gets none, because its count is unknown.
 pub(super) fn correct_outvoted(
     client: &ClientContext,
@@ -45,10 +33,10 @@ pub(super) fn correct_outvoted(
     mut ballot: Ballot<RateReply>,
     sent_at: Moment,
     grant: Grant,
-    receipts: Receipts,
+    positions: Arc<[OnceLock<i64>]>,
 ) {
     for (server, result) in ballot.results.iter().enumerate() {
-        result.iter().flatten().for_each(|reply| receipts.record(server, reply));
+        result.iter().flatten().for_each(|reply| record(&positions[server], reply));
     }
     if ballot.is_complete() && ballot.replies().all(|reply| reply.taken == grant.taken) {
         return;
@@ -61,14 +49,14 @@ pub(super) fn correct_outvoted(
         loop {
             for (server, backend) in backends.iter().enumerate() {
                 let Some(Ok(reply)) = ballot.results[server].take() else { continue };
-                receipts.record(server, &reply);
+                record(&positions[server], &reply);
                 let restart = backend.connection().restarted_at();
                 let Some(correction) = correction(grant, &reply, restart.0 != 0 && sent_at < restart + period) else {
                     continue;
                 };
                 let sent = using(backend.rate_limiter(), |it| it.correct_tokens(&limits(&parts), correction));
-                let receipts = receipts.clone();
-                process.spawn(async move { sent.await.iter().for_each(|reply| receipts.record(server, reply)) });
+                let positions = positions.clone();
+                process.spawn(async move { sent.await.iter().for_each(|reply| record(&positions[server], reply)) });
             }
             if !ballot.next().await {
                 break;
@@ -87,7 +75,7 @@ fn correction(grant: Grant, reply: &RateReply, restarted: bool) -> Option<Correc
     if counted < granted {
         return Some(Correction::Charge(granted - counted, grant.due_in));
     }
-    (counted > granted && !restarted).then(|| Correction::Refund(counted - granted, reply.time_us.unwrap_or(0)))
+    (counted > granted && !restarted).then(|| Correction::Refund(counted - granted))
 }
 
 #[cfg(test)]
@@ -104,16 +92,16 @@ mod tests {
             (1, 0, 0, None, None),
             (0, 0, 0, None, None),
             (1, 1, 0, Some(Charge(1, due_in)), Some(Charge(1, due_in))),
-            (3, 0, 3, Some(Refund(3, 7)), None),
+            (3, 0, 3, Some(Refund(3)), None),
             (10, 6, 4, Some(Charge(2, due_in)), Some(Charge(2, due_in))),
-            (10, 4, 10, Some(Refund(6, 7)), None),
+            (10, 4, 10, Some(Refund(6)), None),
             (0, 0, 5, None, None),
             (2, 2, u64::MAX, None, None),
-            (2, 0, u64::MAX, Some(Refund(2, 7)), None),
+            (2, 0, u64::MAX, Some(Refund(2)), None),
             (2, u64::MAX, 0, Some(Charge(2, due_in)), Some(Charge(2, due_in))),
         ];
         for (max, taken, counted, usual, after_restart) in table {
-            let reply = RateReply { taken: counted, time_us: Some(7), ..RateReply::default() };
+            let reply = RateReply { taken: counted, ..RateReply::default() };
             let corrections =
                 [false, true].map(|restarted| correction(Grant { taken, max, due_in }, &reply, restarted));
             assert_eq!(corrections, [usual, after_restart], "{counted} counted and {taken} granted, of {max}");

@@ -15,8 +15,9 @@ const MAX_COMBINED: usize = 100;
 /// A distributed rate limiter. Created by [`Client::rate_limit`](crate::Client::rate_limit); cheap to clone.
 ///
 /// Clients may use different [`Rate`]s for one name, as happens during a deploy. Each applies its own rate to the
-/// tokens taken by all, so together they get at most the highest rate and the largest burst. Reservations made under
-/// another rate keep their times. Limits that must all hold, such as one per second and one per hour, each need their own name.
+/// tokens taken by all, so together they get at most the highest rate and the largest burst. A limit with a shorter
+/// period never refills one with a longer period, and reservations made under another rate keep their times. Limits that must all hold,
+/// such as one per second and one per hour, each need their own name, or a call counts twice.
 #[derive(Clone)]
 pub struct RateLimit {
     pub(super) client: ClientHandle,
@@ -67,11 +68,17 @@ impl RateLimit {
     /// of the same name are not counted.
     ///
     /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): the limit has a `burst` or a `batch`, or is a combined limit.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the limit has a `burst` or a `batch`, or is a combined limit, or the client is for a
+    ///   quorum.
     pub fn strict(&self) -> Result<RateLimit> {
         let [Part { rate, .. }] = &self.parts[..] else {
             return Err(Error::invalid("strict", true, "must be set on each limit before the limits are combined"));
         };
+        if self.client.server_count() > 1 {
+            let reason =
+                "cannot hold on a quorum, where a limit of 100 could pass 150: use a second client with one URL";
+            return Err(Error::invalid("strict", true, reason));
+        }
         for (parameter, value) in [("burst", rate.burst), ("batch", rate.batch)] {
             if let Some(value) = value {
                 return Err(Error::invalid(parameter, value, "cannot be used with a strict limit"));

@@ -61,7 +61,7 @@ impl RateLimit {
             events::warn!(
                 key,
                 periods = format!("{:?} and {other:?}", rate.per),
-                "two rate limits share a name, so they are not enforced correctly: give each its own name, and combine them with plus"
+                "two rate limits share a name, so each counts the calls of both: give each its own name, and combine them with plus"
             );
         }
         client.counters.rate_limits.start_call()
@@ -162,7 +162,7 @@ impl RateLimit {
         if age >= rate.per {
             return Ok(());
         }
-        self.return_tokens(client, n, |server| Some(Origin::TakenAt(*oldest.times[server].get()?, age))).await
+        self.return_tokens(client, n, |_| Some(Origin::TakenAt(oldest.time_us?, age))).await
     }
 
     /// Runs `work` on the runtime, and names the limit in its error.

@@ -1,6 +1,6 @@
 //! Notices a client that uses one name for two limits, such as 10 per second and 20 per hour.
 //!
-//! The servers treat each switch as a change of the limit, so the faster one refills the slower. A real change does not switch back.
+//! A name has one stream of tokens, so a call that takes from both counts twice. A real change of the limit does not switch back.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};

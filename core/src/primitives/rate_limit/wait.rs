@@ -106,7 +106,7 @@ impl RateLimit {
                 return Err(busy());
             }
             if levels.iter().all(|level| level.retry_after <= turn.max_wait()) {
-                // The servers disagree (see `attempt`) or a strict limit's log is full. The queue cannot predict that, and would
+                // The servers disagree, or a strict limit's log is full. The queue cannot predict that, and would
                 // repeat the request immediately.
                 client.process.precise_timer.sleep_until(Instant::now() + decision.retry_after).await;
             }
@@ -137,9 +137,7 @@ impl RateLimit {
         let (limit, waiter, max_wait, sent) = (self.clone(), waiter.clone(), turn.max_wait(), Instant::now());
         let acquiring = Some(AcquireGuard::new(client.clone()));
         runtime::run_to_completion(Box::pin(async move {
-            let QuorumReply { decision, levels, positions, disagreement, .. } =
-                limit.request_tokens(&client, n, n, max_wait).await?;
-            let is_sound = limit.is_sound(disagreement);
+            let QuorumReply { decision, levels, positions, .. } = limit.request_tokens(&client, n, n, max_wait).await?;
             let guard = decision.allowed.then(|| {
                 let position = if let [only] = &positions[..] { only.get().copied().unwrap_or(0) } else { 0 };
                 let schedule = Schedule { due: Instant::now() + decision.retry_after, position };
@@ -147,17 +145,9 @@ impl RateLimit {
                 let reservation = reservations.insert(&part.key, part.refill_time(1), part.refill_time(n), schedule);
                 ReservationGuard { limit, waiter, n, positions, reservation, used: false, acquiring }
             });
-            // Dropping the guard returns the tokens, and the caller asks again when they would have been due.
-            let guard = guard.filter(|_| is_sound).map(Box::new);
-            Ok(Attempt::Reply { decision: Decision { allowed: guard.is_some(), ..decision }, guard, levels, sent })
+            Ok(Attempt::Reply { decision, guard: guard.map(Box::new), levels, sent })
         }))
         .await
-    }
-
-    /// Whether a reservation may be used. A server that counts the tokens of a strict limit much earlier than they are used grants their
-    /// window to others. Each server rounds to a 64th of the period by its own clock, so that much is normal.
-    pub(super) fn is_sound(&self, disagreement: Duration) -> bool {
-        !self.parts[0].strict || disagreement <= self.parts[0].rate.per / 32
     }
 
     /// Returns `n` tokens in the background, which were reserved at these positions on the servers.

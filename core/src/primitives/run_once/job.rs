@@ -107,6 +107,7 @@ impl RunOnce {
     /// - [`Busy`](crate::ErrorKind::Busy): the wait expired while the job was running elsewhere, or had failed within
     ///   `retry_after`.
     /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`].
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the job has already run, but its result could not be stored.
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].
@@ -114,7 +115,7 @@ impl RunOnce {
     pub async fn begin(&self) -> Result<Begun> {
         Ok(match self.begin_given().await? {
             Begun::Ours(lease) => Begun::Ours(lease),
-            Begun::Done(result) => Begun::Done(result.into()),
+            Begun::Done(result) => Begun::Done(result.into_bytes(self.name())?),
         })
     }
 
@@ -194,8 +195,8 @@ impl RunOnce {
     /// Stores the result of the job that was started under `lease`, and then releases the lease.
     ///
     /// The write is retried until the servers confirm it or the lease expires, and the lock is not released before
-    /// that. The lease reports that it is no longer held as soon as this call starts. A result over 64 KiB is dropped
-    /// with a warning, and the job still counts as done.
+    /// that. The lease reports that it is no longer held as soon as this call starts. A result over 64 KiB is not
+    /// stored. The job still counts as done, and later callers get an error.
     ///
     /// # Errors
     /// - [`Lost`](crate::ErrorKind::Lost): the lease ended before the server or the quorum confirmed the write. The job
@@ -214,7 +215,7 @@ impl RunOnce {
     #[doc(hidden)]
     pub async fn finish_given(&self, lease: &Lease, given: Given) -> Result<()> {
         let held = lease.first_lock().clone();
-        if held.name != self.name() || lease.locks().count() > 1 {
+        if held.name != self.name() {
             return Err(Error::invalid("lease", format_args!("{:?}", held.name), "does not belong to this job"));
         }
         runtime::unless_dying().await;
@@ -222,15 +223,16 @@ impl RunOnce {
             lease.handle(Event::Completed { until: held.acquired_at() + self.at_least_for });
         }
         let record = |remaining| {
-            let (job, value) = (self.clone(), encoding::encode(self.name(), held.fence(), given));
-            async move { job.record(&held, value, remaining).await }
+            let job = self.clone();
+            async move { job.record(&held, &given, remaining).await }
         };
         completion::record_and_release(lease, record).await
     }
 
     /// Stores the result, retrying for the lease's `remaining` time.
-    async fn record(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
+    async fn record(&self, held: &Arc<HeldLock>, result: &Given, remaining: Duration) -> Result<()> {
         if !self.keep.is_zero() {
+            let value = encoding::encode(self.name(), held.fence(), result);
             let request = StoreResult { grant: held.grant(), job: &self.keys, value: &value, ttl: self.keep };
             let stored =
                 completion::store(held, remaining, "the result", |backend| backend.store_result(&request)).await;
@@ -244,12 +246,13 @@ impl RunOnce {
     /// Runs `body` unless the job has already run, and returns the new or stored result.
     ///
     /// This waits for a worker that is running the job, and retries through outages. The result is stored before the lock is released.
-    /// One over 64 KiB is dropped with a warning, and the job still counts as done. If the lease is lost, the body's future is dropped.
+    /// One over 64 KiB reaches only this caller, and later ones get an error. If the lease is lost, the body's future is dropped.
     ///
     /// # Errors
     /// Those of `body` and [`Lock::acquire`], and:
     /// - [`Busy`](crate::ErrorKind::Busy): the wait expired while the job was running elsewhere, or had failed within `retry_after`.
     /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`].
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the job has already run, but its result could not be stored.
     /// - [`Lost`](crate::ErrorKind::Lost): the lease ended before the result was stored. The job may run again.
     ///
     /// # Cancel safety
@@ -271,12 +274,12 @@ impl RunOnce {
     /// Returns the stored result, or `None` if the job has not run or its result has expired.
     ///
     /// # Errors
-    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect). Invalid if the result could not be stored.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn result(&self) -> Result<Option<JobResult>> {
-        Ok(self.given().await?.map(Into::into))
+        self.given().await?.map(|result| result.into_bytes(self.name())).transpose()
     }
 
     /// Like [`RunOnce::result`], but also returns the result's encoding.

@@ -12,5 +12,5 @@ mod job;
 mod results;
 mod waiters;
 
-pub use encoding::{Given, JobResult, MAX_RESULT_BYTES};
+pub use encoding::{Given, JobResult, MAX_RESULT_BYTES, RESULT_NOT_STORED};
 pub use job::{Begun, RunOnce, RunOnceOptions};

@@ -47,13 +47,14 @@ impl ScheduledJobBuilder {
         self
     }
 
-    /// Sets the time zone of the cron expression, by its IANA name. Defaults to the machine's.
+    /// Sets the time zone of the cron expression, by its IANA name. Pass that of your scheduler. It is required unless the expression
+    /// names a zone, or ticks at the same times in all of them, as `*/5 * * * *` does.
     pub fn tz<'a>(mut self, zone: impl Into<Option<&'a str>>) -> Self {
         self.tz = zone.into().map(str::to_owned);
         self
     }
 
-    /// For the command line: sets the value of the variable `CRON_TZ`, which replaces the machine's zone as the default.
+    /// For the command line: sets the value of the variable `CRON_TZ`, which is the default zone.
     #[doc(hidden)]
     pub fn crontab_zone(mut self, zone: Option<String>) -> Self {
         self.crontab_zone = zone;
@@ -99,8 +100,8 @@ impl ScheduledJobBuilder {
     /// Creates the job, without a network call.
     ///
     /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): the name or an option is invalid, both `every` and `cron` are set, or `tz` is set
-    ///   without `cron`.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the name or an option is invalid, both `every` and `cron` are set, `tz` is set
+    ///   without `cron`, or `cron` lacks a zone.
     pub fn build(self) -> Result<ScheduledJob> {
         let schedule = match (self.every, &self.cron, &self.tz) {
             (Some(_), Some(cron), _) => {

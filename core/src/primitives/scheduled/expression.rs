@@ -70,6 +70,14 @@ pub(super) fn looks_like_nth_weekday(Cron { pattern }: &Cron) -> bool {
         && !pattern.matches_dom_and_dow()
 }
 
+/// Whether the expression ticks at the same times in every zone. All zones differ from UTC by a multiple of 15 minutes.
+pub(super) fn is_same_in_every_zone(Cron { pattern }: &Cron) -> bool {
+    let minutes = pattern.minutes.values();
+    let fields = [(&pattern.hours, 24), (&pattern.days, 31), (&pattern.months, 12), (&pattern.days_of_week, 7)];
+    fields.iter().all(|(field, count)| field.values().len() >= *count)
+        && minutes.iter().all(|minute| minutes.contains(&((minute + 15) % 60)))
+}
+
 impl Field {
     /// Returns the field in the syntax that croner reads.
     fn rewrite(&self, text: &str) -> String {

@@ -100,7 +100,7 @@ impl ScheduledJob {
         &self,
         body: impl AsyncFnOnce(&JobRun, &Lease) -> Result<T, E>,
     ) -> Result<Scheduled<T>, E> {
-        check_output::<T>();
+        check_output::<T>()?;
         let (run, lease) = match self.begin().await? {
             Scheduled::Run(started) => started,
             Scheduled::Skipped(skip) => return Ok(Scheduled::Skipped(skip)),
@@ -124,13 +124,14 @@ impl ScheduledJob {
     /// # Cancel safety
     /// As for [`Lock::acquire`]. If the start had been recorded already, it counts as a lost attempt.
     pub async fn begin(&self) -> Result<Scheduled<(JobRun, Lease)>> {
-        self.begin_with(|_| Box::pin(async { Ok(()) })).await
+        self.begin_with(|_| Box::pin(async { Ok(Vec::new()) })).await
     }
 
     /// Like [`ScheduledJob::begin`], but calls `prepare` under the lock before the run starts, with what is left of the wait.
+    /// The leases that it returns become part of the run's.
     pub(in crate::primitives) async fn begin_with(
         &self,
-        prepare: impl Fn(Wait) -> BoxFuture<'static, Result<()>> + Send + Sync + 'static,
+        prepare: impl Fn(Wait) -> BoxFuture<'static, Result<Vec<Lease>>> + Send + Sync + 'static,
     ) -> Result<Scheduled<(JobRun, Lease)>> {
         let ((tick, firing), lock, storage, policy) =
             (self.tick()?, self.lock.clone(), self.storage.clone(), self.policy);

@@ -51,7 +51,8 @@ impl Schedule {
         }
     }
 
-    /// The time zone is that of the expression's prefix or `tz`, else `crontab_zone`, else the machine's.
+    /// The time zone is that of the expression's prefix or `tz`, else `crontab_zone`. Only an expression that ticks at the
+    /// same times in every zone needs none.
     pub(super) fn cron(written: &str, tz: Option<&str>, crontab_zone: Option<&str>) -> Result<Schedule> {
         let invalid = |reason: &str| Error::invalid("cron", format_args!("{written:?}"), reason);
         if written.len() > MAX_CRON_BYTES {
@@ -71,10 +72,16 @@ impl Schedule {
             }
             (prefix, option) => prefix.or(option),
         };
-        let default = || crontab_zone.map_or_else(|| Ok(Zone::system()), |name| Zone::named(name, "CRON_TZ"));
+        let has_zone = zone.is_some() || crontab_zone.is_some();
+        let default = || crontab_zone.map_or_else(|| Ok(Zone::any()), |name| Zone::named(name, "CRON_TZ"));
         let schedule = Schedule::parse(expression, || zone.map_or_else(default, Ok), invalid)?;
         schedule.latest(VALID_TIMES.start).ok_or_else(|| invalid("matches no date"))?;
-        Ok(schedule)
+        match &schedule {
+            Schedule::Cron(cron) if !has_zone && !expression::is_same_in_every_zone(&cron.regular) => {
+                Err(invalid("needs the time zone of your scheduler, such as UTC or Europe/Berlin: set tz"))
+            }
+            _ => Ok(schedule),
+        }
     }
 
     /// Warns once if the expression probably does not mean what its author thinks. A call does this, and not the constructor, because a
@@ -372,6 +379,24 @@ mod tests {
         }
         assert!(zone("CRON_TZ=Europe/Berlin @daily", Some("UTC")).unwrap_err().message().contains("set only one"));
         assert!(zone("CRON_TZ=Berlin @daily", None).unwrap_err().message().starts_with("CRON_TZ = \"Berlin\""));
+    }
+
+    #[test]
+    fn only_an_expression_with_the_same_ticks_in_every_zone_needs_none() {
+        let from = ms("2026-10-25T00:30:00Z");
+        let same = ["* * * * *", "*/5 * * * *", "7,22,37,52 0-23 1-31 * ?", "*/7 */3 * * * *", "* * * 1-12 sun-sat"];
+        for expression in same {
+            let default = Schedule::cron(expression, None, None).expect(expression);
+            for zone in ["Europe/Berlin", "Asia/Kathmandu", "Asia/Kolkata", "Pacific/Chatham"] {
+                let zoned = Schedule::cron(expression, Some(zone), None).unwrap();
+                assert!(default.has_same_ticks(&zoned, from), "{expression} in {zone}");
+            }
+        }
+        let by_minute = ["@hourly", "0 * * * *", "*/2 * * * *", "*/10 * * * *", "*/30 * * * *"];
+        let by_date = ["@daily", "* 3 * * *", "* * 1 * *", "* * L * *", "* * * jan *", "* * * * 1-5", "* * * * mon#1"];
+        for expression in by_minute.into_iter().chain(by_date) {
+            assert!(Schedule::cron(expression, None, None).unwrap_err().message().ends_with("set tz"), "{expression}");
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::run::{JobRun, Scheduled, Skip, SkipReason};
 use super::schedule::{format_time, to_time};
 use super::state::{Run, State};
 use super::storage::{ReadFrom, Snapshot, Storage, next_version};
-use super::suspicion::Firing;
+use super::suspicion::{Firing, check_overlap};
 use crate::backend::registration::host_name;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_state::ClientState;
@@ -107,7 +107,7 @@ pub(super) struct Start<'a> {
 impl Start<'_> {
     pub(super) async fn run(
         &self,
-        prepare: impl Fn(Wait) -> BoxFuture<'static, Result<()>>,
+        prepare: impl Fn(Wait) -> BoxFuture<'static, Result<Vec<Lease>>>,
     ) -> Result<Scheduled<(JobRun, Lease)>> {
         loop {
             let (obstacle, snapshot) = match self.try_start(&prepare).await {
@@ -134,7 +134,7 @@ impl Start<'_> {
 
     async fn try_start(
         &self,
-        prepare: &impl Fn(Wait) -> BoxFuture<'static, Result<()>>,
+        prepare: &impl Fn(Wait) -> BoxFuture<'static, Result<Vec<Lease>>>,
     ) -> Result<Result<(JobRun, Lease), (Obstacle, Snapshot)>> {
         let mut snapshot = self.read(ReadFrom::Majority).await?;
         if !snapshot.state.is_done(self.tick) && self.overlaps(&snapshot) {
@@ -152,7 +152,8 @@ impl Start<'_> {
         };
         lease.forbid_early_release();
         match self.start_under(&lease, prepare).await {
-            Ok(Ok(run)) => Ok(Ok((run, lease))),
+            Ok(Ok((run, others))) if others.is_empty() => Ok(Ok((run, lease))),
+            Ok(Ok((run, others))) => Ok(Ok((run, Lease::combine(lease, others)))),
             Ok(Err(blocked)) => {
                 lease.release_quietly().await;
                 Ok(Err(blocked))
@@ -178,8 +179,8 @@ impl Start<'_> {
     async fn start_under(
         &self,
         lease: &Lease,
-        prepare: &impl Fn(Wait) -> BoxFuture<'static, Result<()>>,
-    ) -> Result<Result<JobRun, (Obstacle, Snapshot)>> {
+        prepare: &impl Fn(Wait) -> BoxFuture<'static, Result<Vec<Lease>>>,
+    ) -> Result<Result<(JobRun, Vec<Lease>), (Obstacle, Snapshot)>> {
         let mut snapshot = self.read(ReadFrom::All).await?;
         let read_at = self.client.clock.now();
         let was_lost = snapshot.state.running().is_some();
@@ -200,7 +201,7 @@ impl Start<'_> {
         }
         // A majority may have included a server whose clock is ahead too.
         self.check_not_ahead(&snapshot)?;
-        prepare(self.retry.remaining_wait()).await?;
+        let others = prepare(self.retry.remaining_wait()).await?;
 
         let (tick, fence, mut state, now) = (self.tick, lease.fence(), snapshot.state, self.client.clock.now());
         let started = snapshot.now + now.since(read_at).as_millis() as u64;
@@ -226,7 +227,7 @@ impl Start<'_> {
         });
         self.retry.run(|| self.storage.write(lease, &state)).await?;
         let (name, storage) = (self.lock.name().to_owned(), self.storage.clone());
-        Ok(Ok(JobRun { name, storage, state, tick, last_tick, attempt, fence, started: (started, now) }))
+        Ok(Ok((JobRun { name, storage, state, tick, last_tick, attempt, fence, started: (started, now) }, others)))
     }
 
     /// Returns the last successful tick before this one. If the record does not go back that far, the schedule's previous tick stands in
@@ -338,6 +339,10 @@ impl Start<'_> {
         }
         if let Some(firing) = self.scheduler_firing() {
             firing.check_skip(name, self.tick, reason, &snapshot.state, &self.client.counters.suspicious_skips);
+        }
+        // The command reports each skip itself.
+        if matches!(reason, SkipReason::Overlap | SkipReason::Busy) && !self.policy.outwaits_dying_run {
+            check_overlap(self.client, name, self.tick, &snapshot.state);
         }
         events::info!(name, reason = reason.name(), cause = %skip, "skipping a tick of a scheduled job");
         Scheduled::Skipped(Box::new(skip))

@@ -4,9 +4,34 @@ use super::record::StoredSchedule;
 use super::run::SkipReason;
 use super::schedule::{Schedule, format_duration, format_time};
 use super::state::State;
-use crate::runtime::events;
+use crate::quorum::context::ClientContext;
+use crate::runtime::{events, sync::Locked};
 use crate::stats::SuspiciousSkips;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+/// A client that has reported the runs of this many jobs forgets them, and may report one again.
+const MAX_REPORTED_JOBS: usize = 1024;
+
+/// Logs a warning if `tick` was skipped for the run of another, once for each such run. It may hang, and its lease is renewed meanwhile.
+pub(super) fn check_overlap(client: &ClientContext, name: &str, tick: u64, state: &State) {
+    let Some(run) = state.running().filter(|run| run.tick != tick) else { return };
+    let mut reported = client.schedule_state.get::<Mutex<HashMap<String, u64>>>().locked();
+    if reported.len() >= MAX_REPORTED_JOBS {
+        reported.clear();
+    }
+    let is_new = reported.insert(name.to_owned(), run.fence) != Some(run.fence);
+    drop(reported);
+    if is_new {
+        events::warn!(
+            name,
+            tick = format_time(tick),
+            running = format_time(run.tick),
+            host = run.host,
+            "skipping ticks until another run of the job ends: if that one hangs, use `quorlock break`, and set max_hold"
+        );
+    }
+}
 
 /// The schedule of a call, and the time by which it has selected its tick.
 pub(super) struct Firing {

@@ -114,28 +114,13 @@ fn a_late_give_back_frees_no_token_of_a_later_take_by_the_same_client() {
 
 #[test]
 fn a_strict_limit_takes_back_only_what_the_caller_took() {
-    for count in [1, 2] {
-        let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
-        run(async {
-            let [first, second, idle] = [(); 3].map(|()| limiter(&servers, rate(10, HOUR), true));
-            assert!(first.take(7).await.unwrap().allowed && second.take(3).await.unwrap().allowed);
-            for (limiter, remaining) in [(&idle, 0), (&second, 3), (&second, 3), (&first, 8)] {
-                limiter.give_back(5).await.unwrap();
-                assert_eq!(idle.peek().await.unwrap().remaining, remaining);
-            }
-        });
-    }
-}
-
-#[test]
-fn a_strict_reservation_is_returned_if_the_servers_disagree_on_its_time() {
-    let servers = Server::several::<2>();
+    let servers = [Server::start()];
     run(async {
-        assert!(limiter(&servers[..1], rate(1, HOUR), true).take(1).await.unwrap().allowed);
-        let (both, mut monitor) = (limiter(&servers, rate(1, HOUR), true), servers[1].monitor());
-        // One server would count the token now, and it is used in an hour.
-        let waiting = tokio::spawn(async move { both.acquire(1, Wait::Forever).await });
-        eventually("it is returned", || monitor.commands().iter().any(|seen| seen.args[0] == "DEL"));
-        assert!(state(&servers[1], true).is_none() && !waiting.is_finished());
+        let [first, second, idle] = [(); 3].map(|()| limiter(&servers, rate(10, HOUR), true));
+        assert!(first.take(7).await.unwrap().allowed && second.take(3).await.unwrap().allowed);
+        for (limiter, remaining) in [(&idle, 0), (&second, 3), (&second, 3), (&first, 8)] {
+            limiter.give_back(5).await.unwrap();
+            assert_eq!(idle.peek().await.unwrap().remaining, remaining);
+        }
     });
 }

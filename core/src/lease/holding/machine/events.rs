@@ -32,8 +32,6 @@ pub(crate) enum Event {
 
     /// A multi-lock is complete, so its own options apply from the next extension on.
     Limit { renew: bool, max_hold_end: Option<Moment> },
-    /// A block, a function or a second thread has started work under the lease.
-    Use,
     /// A release is no resignation from now on: a job has started, or the holder's interpreter has ended.
     ApplyLockDelay,
     /// A job reports that it has completed, and counts as running until `until` (`at_least_for`).
@@ -47,12 +45,12 @@ pub(crate) enum Event {
     Export,
     /// The handle is gone, but its work may not be over.
     Abandon,
-    /// Neither `close`, an exit nor a signal may free the lock.
+    /// Neither an exit nor a signal may free the lock.
     LeaveToExpire,
 
-    /// The client closes. `owner_works` is whether the thread or task that acquired the lock may be running.
-    Close { owner_works: bool },
-    /// The process exits normally.
+    /// The client closes. That frees no lock, because work may be running under it.
+    Close,
+    /// The process exits normally. `owner_works` is whether the thread or task that acquired the lock may be running.
     Exit { owner_works: bool },
     /// A signal is about to end the process, after `release_on_signal`.
     Signal,
@@ -108,9 +106,7 @@ impl End {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Custody {
     /// Whoever would free it if the lease were held, and a drain waits for it. It is an intact lock of a multi-lock.
-    AsIfHeld {
-        is_in_use: bool,
-    },
+    AsIfHeld,
     /// The holder's release or the exit. The lock still protects work that may be running.
     HolderOrExit,
     /// The holder's release. The lock protects nothing any more, but some servers may have it.

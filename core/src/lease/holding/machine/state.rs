@@ -30,10 +30,8 @@ pub(super) enum Phase {
 }
 
 /// What is known about the work under a lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Usage {
-    /// Only the thread or task that acquired the lease works under it.
-    Bare,
     /// Work may be running until the release, or until the process ends.
     InUse,
     /// Work may outlast the process.
@@ -52,7 +50,7 @@ impl LeaseState {
         let validity = Validity::new(client, lock, sent, expiry);
         let valid_for = expiry.min(sent + lock.validity(client)).since(now);
         let schedule = Schedule::new(valid_for, validity.reliable_ttl(client), now);
-        LeaseState { phase: Phase::Held(Usage::Bare), validity, schedule, resigns: true, taken_until: Moment(0) }
+        LeaseState { phase: Phase::Held(Usage::InUse), validity, schedule, resigns: true, taken_until: Moment(0) }
     }
 
     pub(in crate::lease) fn handle(&mut self, client: &ClientSettings, event: Event, now: Moment) -> Actions {
@@ -115,7 +113,6 @@ impl LeaseState {
             Event::Confirmed { sent } => validity.confirm(sent),
             Event::Limit { renew, max_hold_end } => validity.limit(renew, max_hold_end),
 
-            Event::Use => self.phase = Phase::Held(usage.max(Usage::InUse)),
             Event::LeaveToExpire => self.phase = Phase::Held(Usage::Unbounded),
             Event::ApplyLockDelay => self.resigns = false,
             Event::Completed { until } => self.taken_until = until,
@@ -133,22 +130,12 @@ impl LeaseState {
             }
             Event::Export => self.end_as(End::Exported, Custody::Nobody, actions),
             Event::Abandon => self.end_as(End::Abandoned, usage.custody(Custody::Exit), actions),
-            Event::Close { owner_works: false } if usage == Usage::Bare => {
-                actions.free = Some(Free::Confirmed);
-                self.end_as(End::Lost(LostReason::Closed), Custody::Freed, actions);
-            }
-            Event::Close { .. } => {
-                self.end_as(End::Lost(LostReason::Closed), usage.custody(Custody::HolderOrExit), actions);
-            }
+            Event::Close => self.end_as(End::Lost(LostReason::Closed), usage.custody(Custody::HolderOrExit), actions),
             Event::Missing | Event::LastRequest(LastRequest::Missing) => {
                 self.end_as(End::Lost(LostReason::Taken), Custody::Holder, actions);
             }
             Event::Lose(reason @ LostReason::Taken) => {
-                self.end_as(
-                    End::Lost(reason),
-                    usage.custody(Custody::AsIfHeld { is_in_use: usage != Usage::Bare }),
-                    actions,
-                );
+                self.end_as(End::Lost(reason), usage.custody(Custody::AsIfHeld), actions);
             }
             Event::Lose(reason) => self.end_as(End::Lost(reason), usage.custody(Custody::HolderOrExit), actions),
             Event::DescriptorsClosed => self.end_as(End::Lost(LostReason::Closed), Custody::Nobody, actions),
@@ -172,24 +159,18 @@ impl LeaseState {
 
     fn after_end(&mut self, end: End, custody: Custody, event: Event, now: Moment, actions: &mut Actions) {
         let custody = match (event, custody) {
-            (Event::Release, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder)
-            | (Event::Close { owner_works: false }, Custody::AsIfHeld { is_in_use: false }) => {
+            (Event::Release, Custody::AsIfHeld | Custody::HolderOrExit | Custody::Holder) => {
                 // The process may end right after the release, without its exit handler. After an expiry the servers are probably down.
                 let waits = custody != Custody::Holder && end != End::Lost(LostReason::Expired);
                 actions.free = Some(if waits { Free::Confirmed } else { Free::Background });
                 Custody::Freed
             }
-            (Event::Use, Custody::AsIfHeld { .. }) => {
-                self.phase = Phase::Ended(end, Custody::AsIfHeld { is_in_use: true });
-                return;
-            }
-            (Event::Close { .. } | Event::Exit { .. }, Custody::AsIfHeld { .. }) => Custody::HolderOrExit,
-            (Event::Abandon, Custody::AsIfHeld { .. } | Custody::HolderOrExit) => Custody::Exit,
+            (Event::Close | Event::Exit { .. }, Custody::AsIfHeld) => Custody::HolderOrExit,
+            (Event::Abandon, Custody::AsIfHeld | Custody::HolderOrExit) => Custody::Exit,
             (Event::Abandon, Custody::Holder) => Custody::Nobody,
-            (
-                Event::LeaveToExpire,
-                Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder | Custody::Exit,
-            ) => Custody::Nobody,
+            (Event::LeaveToExpire, Custody::AsIfHeld | Custody::HolderOrExit | Custody::Holder | Custody::Exit) => {
+                Custody::Nobody
+            }
             (Event::Completed { until }, _) if matches!(end, End::Lost(_)) && until > now => {
                 self.taken_until = until;
                 // The servers may still have the lock, for example during its lock delay.

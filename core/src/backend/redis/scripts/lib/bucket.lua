@@ -4,14 +4,15 @@
 -- The state key holds the time at which the bucket is full, the time of the write, and the ID of the limit that created the key. Earlier
 -- versions read this key and drop all reservations if the ID is not their own, so neither its format nor its ID may change.
 --
--- The metadata key holds `written limit period burst [hidden floor cancelled (limit_id from to)...]`. It is valid only while `written`
--- matches the state key.
+-- The metadata key holds `written limit period burst [hidden floor cancelled (limit_id from to)... (period:full_at)...]`. It is valid only
+-- while `written` matches the state key.
 --   hidden     Debt above this limit's burst, left by another limit. It delays nobody, but applies again under the other limit.
 --              It is not included in the state key's time, because earlier versions would read it there as reservations.
 --   floor      The time of the last reservation under another limit. No request is served before it.
 --   cancelled  How many reservations were cancelled in the middle of the queue. Each leaves a gap (from, to).
+--   full_at    The absolute time at which a limit with another period is full. A faster limit of the same name must not refill it earlier.
 -- include lib/fence.lua
-local MAX_GAPS = 500
+local MAX_GAPS, MAX_OTHER_PERIODS = 500, 8
 
 -- The time of the last reservation. It is negative if nobody waits.
 local function queue_end(bucket) return math.max(bucket.used - bucket.capacity, bucket.floor > 0 and bucket.floor or -math.huge) end
@@ -36,6 +37,32 @@ local function apply_metadata(bucket, config, extra, age, debt)
   return bucket.floor + converted
 end
 
+-- Reads when the limits with other periods are full. `config` is that of the last writer, whose limit is full at `full_at`. Returns the
+-- time for `period`, if the last writer had another.
+local function read_other_periods(bucket, period, config, extra, full_at)
+  if extra == '' and config == bucket.config then return end
+  local others, last_period = {}, string.match(config, ' (%d+)')
+  for other, at in string.gmatch(extra, ' (%d+):(%d+)') do others[other] = tonumber(at) end
+  if last_period ~= period then others[last_period] = full_at end
+  local own = others[period]
+  bucket.others, others[period] = others, nil
+  return own
+end
+
+-- Returns the other periods that are not full as metadata, and how long until all of them are. Only those that take longest are kept.
+local function format_other_periods(bucket)
+  if not bucket.others then return '', 0 end
+  local periods, text = {}, ''
+  for period, at in pairs(bucket.others) do
+    if at > now_us() then periods[#periods + 1] = period end
+  end
+  table.sort(periods, function(a, b) return bucket.others[a] > bucket.others[b] end)
+  for i = 1, math.min(#periods, MAX_OTHER_PERIODS) do
+    text = text .. ' ' .. periods[i] .. ':' .. format_int(math.ceil(bucket.others[periods[i]]))
+  end
+  return text, periods[1] and bucket.others[periods[1]] - now_us() or 0
+end
+
 -- Returns the bucket, or an error. If its `dirty` field is set, it must be stored even if no token is taken.
 local function bucket_load(key, metadata_key, limit, period, burst, limit_id)
   local interval = period / limit
@@ -51,19 +78,22 @@ local function bucket_load(key, metadata_key, limit, period, burst, limit_id)
   local now = now_us()
   -- If the clock was set back, assume that no time has passed since the write.
   if written > clock_string then now, bucket.dirty = tonumber(written), true end
-  local debt = full_at - now
+  local debt, own_full_at = full_at - now, nil
   if #state > 35 then
     bucket.creator_id = string.sub(state, 36)
     local metadata = redis.pcall('GET', metadata_key)
     local timestamp, config, extra = string.match(type(metadata) == 'string' and metadata or '', '^(%d+) (%d+ %d+ %d+)(.*)$')
-    if timestamp == written then debt = apply_metadata(bucket, config, extra, now - written, debt) end
+    if timestamp == written then
+      own_full_at = read_other_periods(bucket, period, config, extra, full_at)
+      debt = apply_metadata(bucket, config, extra, now - written, debt)
+    end
   elseif debt > bucket.capacity then
     -- The first format has no reservations, so the clock was set back or the limit was replaced.
     debt, bucket.dirty = bucket.capacity, true
   end
   debt = math.max(0, debt)
   bucket.hidden, bucket.floor = math.min(bucket.hidden, debt), math.max(0, bucket.floor)
-  bucket.used = debt - bucket.hidden
+  bucket.used = math.max(debt - bucket.hidden, own_full_at and math.min(own_full_at - now, bucket.capacity) or 0)
   if not bucket.gaps[1] and queue_end(bucket) <= 0 then bucket.cancelled = 0 end
   return bucket
 end
@@ -71,20 +101,22 @@ end
 -- Stores the bucket. Returns an error if that fails.
 local function bucket_store(bucket)
   local debt, reply = math.max(bucket.used, bucket.floor)
-  if debt + bucket.hidden == 0 then
+  local others, others_debt = format_other_periods(bucket)
+  local lifetime = math.max(debt + bucket.hidden, others_debt)
+  if lifetime == 0 then
     reply = redis.pcall('DEL', bucket.key, bucket.metadata_key)
   else
     local state = string.format('%.2f', now_us() + debt) .. clock_string .. bucket.creator_id
-    local ttl_ms = format_int(math.ceil((debt + bucket.hidden) / 1000))
+    local ttl_ms = format_int(math.ceil(lifetime / 1000))
     local metadata = {clock_string, bucket.config}
-    if bucket.hidden > 0 or bucket.floor > 0 or bucket.cancelled > 0 then
+    if bucket.hidden > 0 or bucket.floor > 0 or bucket.cancelled > 0 or others ~= '' then
       metadata[3] = string.format('%.2f %.2f %.0f', bucket.hidden, bucket.floor, bucket.cancelled)
       for i = 1, math.min(#bucket.gaps, MAX_GAPS) do
         metadata[i + 3] = string.format('%s %.2f %.2f', bucket.gaps[i].limit_id, bucket.gaps[i].from, bucket.gaps[i].to)
       end
     end
     reply = redis.pcall('SET', bucket.key, state, 'PX', ttl_ms)
-    if not reply.err then redis.pcall('SET', bucket.metadata_key, table.concat(metadata, ' '), 'PX', ttl_ms) end
+    if not reply.err then redis.pcall('SET', bucket.metadata_key, table.concat(metadata, ' ') .. others, 'PX', ttl_ms) end
   end
   return type(reply) == 'table' and reply.err and reply
 end

@@ -5,7 +5,6 @@ use crate::error::LostReason::{Closed, Expired, MaxHold, Taken};
 use crate::lease::holding::machine::{Custody, End, End::*, Event, Event::*, Lacking, LastRequest as Last, Request};
 use crate::runtime::clock::Moment;
 
-const CLOSE: Event = Close { owner_works: false };
 const EXIT: Event = Exit { owner_works: false };
 const DONE: Event = LastRequest(Last::Done);
 
@@ -36,21 +35,17 @@ fn row(kind: Kind, events: &[(u64, Event)], end: impl Into<Option<End>>, expecte
 /// docs/deployment.md
 #[test]
 fn a_lease_that_outlasts_the_drain() {
-    row(Renewed, &[(1, Use), (2, CLOSE)], Lost(Closed), Left(Custody::HolderOrExit));
-    row(Renewed, &[(2, Close { owner_works: true })], Lost(Closed), Left(Custody::HolderOrExit));
-    row(Renewed, &[(1, Use), (2, CLOSE), (3, CLOSE)], Lost(Closed), Left(Custody::HolderOrExit));
-    row(Renewed, &[(1, Use), (2, CLOSE), (3, Release)], Lost(Closed), FreedAfter(5));
-    row(Renewed, &[(1, Use), (2, CLOSE), (3, Abandon), (3, Release)], Lost(Closed), Left(Custody::Exit));
-    row(Renewed, &[(1, Lose(Taken)), (2, CLOSE)], Lost(Taken), FreedAfter(5));
-    row(Renewed, &[(1, Lose(Taken)), (1, Use), (2, CLOSE)], Lost(Taken), Left(Custody::HolderOrExit));
-    row(Renewed, &[(2, CLOSE)], Lost(Closed), FreedAfter(5));
+    row(Renewed, &[(2, Close)], Lost(Closed), Left(Custody::HolderOrExit));
+    row(Renewed, &[(2, Close), (3, Close)], Lost(Closed), Left(Custody::HolderOrExit));
+    row(Renewed, &[(2, Close), (3, Release)], Lost(Closed), FreedAfter(5));
+    row(Renewed, &[(2, Close), (3, Abandon), (3, Release)], Lost(Closed), Left(Custody::Exit));
+    row(Renewed, &[(1, Lose(Taken)), (2, Close)], Lost(Taken), Left(Custody::HolderOrExit));
 }
 
 /// docs/deployment.md
 #[test]
 fn what_happens_at_exit_and_on_a_signal() {
     row(Renewed, &[(1, EXIT), (1, DONE)], Released, FreedAfter(5));
-    row(Renewed, &[(1, Use), (1, EXIT), (1, DONE)], Released, FreedAfter(5));
     row(Renewed, &[(1, Exit { owner_works: true })], None, Held);
     row(Renewed, &[(1, Signal)], None, FreedAfter(5));
     row(Renewed, &[(1, Abandon), (1, Release)], Abandoned, Left(Custody::Exit));
@@ -82,7 +77,7 @@ fn why_a_lease_is_lost() {
     row(Bounded, &[(10, Extended { sent: at(10), ttl: TTL }), (20, Missing)], Lost(MaxHold), Left(Custody::Holder));
     row(LongTtl, &[(55, Tick)], Lost(Expired), Left(Custody::HolderOrExit));
     row(LongTtl, &[(50, Revalidated { sent: at(50) }), (100, Tick)], None, Held);
-    row(Renewed, &[(1, Lose(Taken)), (40, Tick)], Lost(Taken), Left(Custody::AsIfHeld { is_in_use: false }));
+    row(Renewed, &[(1, Lose(Taken)), (40, Tick)], Lost(Taken), Left(Custody::AsIfHeld));
 }
 
 #[test]
@@ -109,7 +104,7 @@ fn how_long_a_job_keeps_its_lock() {
     row(Renewed, &[start, (2, Release), (2, DONE), recorded(10)], Released, FreedAfter(0));
     row(Renewed, &[start, completed, (2, Release), (2, DONE), recorded(57)], Released, FreedAfter(58));
     row(Renewed, &[start, completed, (2, Release), (2, DONE), recorded(58)], Released, FreedAfter(0));
-    row(Renewed, &[start, (0, Use), (1, CLOSE), completed, (2, Release)], Lost(Closed), FreedAfter(58));
+    row(Renewed, &[start, (1, Close), completed, (2, Release)], Lost(Closed), FreedAfter(58));
     row(NotRenewed, &[start, (31, completed.1), (31, Release)], Lost(Expired), FreedAfter(29));
 }
 

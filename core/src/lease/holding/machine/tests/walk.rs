@@ -24,7 +24,6 @@ struct Node {
     state: LeaseState,
     now: Moment,
     reported: Option<End>,
-    is_in_use: bool,
     is_left_to_expire: bool,
     /// The holder has released in time, or a job's success is recorded.
     has_resigned: bool,
@@ -51,10 +50,10 @@ fn all_events(now: Moment) -> Vec<Event> {
     let mut events = timing_events(now);
     events.extend([Tick, Confirmed { sent: at(0) }, Missing, Lose(LostReason::Taken), Lose(LostReason::Expired)]);
     events.extend([Last::Done, Last::Missing, Last::TimedOut].map(LastRequest));
-    events.extend([Limit { renew: false, max_hold_end: Some(at(20)) }, Use, ApplyLockDelay]);
+    events.extend([Limit { renew: false, max_hold_end: Some(at(20)) }, Close, ApplyLockDelay]);
     events.extend([Completed { until: AT_LEAST_UNTIL }, Recorded { keep: secs(0) }, Recorded { keep: secs(500) }]);
     events.extend([Release, Export, Abandon, LeaveToExpire, Signal, DescriptorsClosed]);
-    events.extend([false, true].into_iter().flat_map(|owner_works| [Close { owner_works }, Exit { owner_works }]));
+    events.extend([false, true].map(|owner_works| Exit { owner_works }));
     events
 }
 
@@ -66,9 +65,8 @@ fn step(before: &Node, event: Event) -> Node {
     let check = |holds: bool, rule: &str| assert!(holds, "{rule}\n{before:?}\n{event:?}\n{actions:?}\n{new:?}");
     let was_valid = old.held_until().is_some_and(|deadline| now < deadline);
     let (is_held, is_lost) = (new.held_until().is_some(), new.end().and_then(End::lost_reason).is_some());
-    let was_intact = was_valid || matches!(old.phase, Phase::Ended(_, Custody::AsIfHeld { .. }));
+    let was_intact = was_valid || matches!(old.phase, Phase::Ended(_, Custody::AsIfHeld));
     match event {
-        Use => node.is_in_use |= was_intact,
         LeaveToExpire => node.is_left_to_expire = true,
         Release => node.has_resigned |= was_valid,
         Completed { .. } => node.is_completed |= is_held || matches!(new.end(), Some(End::Lost(_))),
@@ -97,7 +95,6 @@ fn step(before: &Node, event: Event) -> Node {
     let may_free = match event {
         Release => !is_passed_on,
         _ if !was_intact => actions.stopped && now >= old.validity().expiry,
-        Close { owner_works } => !owner_works && !node.is_in_use && !node.is_left_to_expire,
         Exit { owner_works } => !owner_works && !node.is_left_to_expire,
         Signal => !node.is_left_to_expire,
         _ => false,
@@ -105,10 +102,10 @@ fn step(before: &Node, event: Event) -> Node {
     check(may_free || actions.free.is_none(), "a lock is freed only as docs/deployment.md says");
     check(!was_valid || may_free == actions.free.is_some(), "a held lock is freed whenever that page says so");
     if let Phase::Ended(end, custody) = new.phase {
-        let exit_frees = matches!(custody, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Exit);
+        let exit_frees = matches!(custody, Custody::AsIfHeld | Custody::HolderOrExit | Custody::Exit);
         check(!exit_frees || !node.is_left_to_expire && end != End::Exported, "the exit spares locks that must expire");
         check(
-            event != Release || !matches!(custody, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder),
+            event != Release || !matches!(custody, Custody::AsIfHeld | Custody::HolderOrExit | Custody::Holder),
             "a release leaves nothing",
         );
         check(
@@ -118,8 +115,7 @@ fn step(before: &Node, event: Event) -> Node {
                 || new.validity().kept_until <= now + secs(1),
             "a lock that nobody frees is about to expire on the servers",
         );
-        let is_unchanged = (old.phase == new.phase || event == Use && !actions.stopped)
-            && old.release_delay().at(now) == new.release_delay().at(now);
+        let is_unchanged = old.phase == new.phase && old.release_delay().at(now) == new.release_delay().at(now);
         check(!exit_frees || is_unchanged || actions.custody == Some(custody), "the exit knows the lock and its delay");
     }
 
@@ -153,7 +149,6 @@ fn walk(events: fn(Moment) -> Vec<Event>, merge: bool) -> HashSet<Node> {
         state: lease(kind),
         now: at(0),
         reported: None,
-        is_in_use: false,
         is_left_to_expire: false,
         has_resigned: false,
         is_completed: false,
