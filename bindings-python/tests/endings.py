@@ -117,21 +117,20 @@ async def function_raises(client, case):
 
 @ends("Transaction")
 async def commit(client, case):
-    async for tx in client.atomic().transaction(case.key):
+    async def body(tx):
         tx.queue("INCR", case.key)
-    return tx
-
-
-@ends("Transaction")
-async def loop_is_left(client, case):
-    async for tx in client.atomic().transaction(case.key):
         return tx
+
+    return await client.atomic().transaction(case.key, body)
 
 
 @ends("Transaction")
 async def next_attempt(client, case):
-    case.kept.append(loop := aiter(client.atomic().transaction(case.key)))
-    (first := await anext(loop)).queue("INCR", case.key)
-    case.db.incr(case.key)
-    await anext(loop)
-    return first
+    async def body(tx):
+        case.kept.append(tx)
+        tx.queue("INCR", case.key)
+        if tx.attempt == 1:
+            case.db.incr(case.key)
+
+    await client.atomic().transaction(case.key, body)
+    return case.kept[-2]

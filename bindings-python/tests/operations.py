@@ -327,12 +327,6 @@ async def move(tx, case, fails=False):
 
 
 @operation(applied=moved)
-async def transaction_loop(client, case):
-    async for tx in client.atomic().transaction([case.key + "a"]):
-        await move(tx, case)
-
-
-@operation(applied=moved)
 async def transaction_function(client, case):
     await client.atomic().transaction([case.key + "a"], lambda tx: move(tx, case, fails=True))
 
@@ -365,8 +359,8 @@ async def break_lock(client, case):
 
 @operation
 async def close(_, case):
-    async with quorlock.AsyncClient(case.url, **case.options) as own:
-        case.kept.append(await own.acquire(case.key))
+    async with quorlock.AsyncClient(case.url, **case.options) as own, own.lock(case.key):
+        pass
 
 
 @operation

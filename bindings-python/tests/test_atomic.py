@@ -253,103 +253,49 @@ def unwatched(plain: Any) -> int:
     return int(plain.info("commandstats").get("cmdstat_unwatch", {}).get("calls", 0))
 
 
-def test_a_loop_is_a_transaction(client: Client, plain: Any) -> None:
-    atomic = client.atomic()
-    plain.set("n", 5)
-    attempts = []
-    for tx in atomic.transaction("n"):
-        assert isinstance(tx, Transaction)
-        attempts.append(tx.attempt)
-        n = int(tx.get("n") or 0)
-        tx.queue("SET", "n", n + 1)
-        if tx.attempt == 1:
-            plain.set("n", 10)
-            continue  # the end of the block, too
-    assert attempts == [1, 2] and plain.get("n") == "11"
-    with pytest.raises(InvalidArgumentError, match="no attempt"):
-        tx.queue("DEL", "n")
-    with pytest.raises(InvalidArgumentError, match="no attempt"):
-        tx.get("n")
-    with pytest.raises(ConflictError):
-        for tx in atomic.transaction("n", max_attempts=2):
-            plain.incr("n")
-            tx.queue("DEL", "n")
-    assert plain.get("n") == "13"
+def test_a_transaction_is_not_a_loop(client: Client) -> None:
+    for atomic in client.atomic(), AsyncClient("memory://loop").atomic():
+        with pytest.raises(InvalidArgumentError, match="pass the loop's body as a function"):
+            atomic.transaction("n")
 
 
-def test_leaving_a_loop_gives_up_at_once(bed: Bed, client: Client, plain: Any) -> None:
-    atomic = client.atomic()
-    kept: list[Any] = []  # neither the transaction nor its loop nor a traceback keeps it
+def test_an_exception_gives_up_at_once(bed: Bed, client: Client, plain: Any) -> None:
+    kept: list[Any] = []  # neither the transaction nor a traceback keeps it
 
-    def leave(how: int) -> None:
-        attempts = atomic.transaction("n")
-        kept.append(attempts)
-        for tx in attempts:
-            kept.append(tx)
-            tx.queue("SET", "n", 1)
-            if how == 0:
-                break
-            if how == 1:
-                return
-            raise ZeroDivisionError
+    def leave(tx: Transaction) -> None:
+        kept.append(tx)
+        tx.queue("SET", "n", 1)
+        raise ZeroDivisionError
 
-    for number in range(12):
-        try:
-            leave(number % 3)
-        except ZeroDivisionError as error:
-            kept.append(error)
-    until(lambda: unwatched(plain) == 12)
+    for _ in range(12):
+        with pytest.raises(ZeroDivisionError) as error:
+            client.atomic().transaction("n", leave)
+        kept.append(error)
     assert not plain.exists("n") and int(bed.ask("clients", 0)) < 8
     with pytest.raises(InvalidArgumentError, match="no attempt"):
-        kept[1].get("n")
-    # The same loop once more is another transaction.
-    for tx in kept[0]:
-        assert tx.attempt == 1
-        tx.queue("SET", "n", 2)
-    assert plain.get("n") == "2"
+        kept[0].get("n")
 
 
-def test_an_asyncio_loop_is_a_transaction(url: str, plain: Any) -> None:
+def test_a_cancellation_gives_up_at_once(url: str, plain: Any) -> None:
     async def main() -> None:
         async with AsyncClient(url, server_timeout=PATIENT) as client:
-            atomic = client.atomic()
-            async for tx in atomic.transaction(["n", "m"]):
-                assert isinstance(tx, AsyncTransaction)
-                n = int(await tx.get("n") or 0)
-                tx.queue("SET", "n", n + 1)
-                if tx.attempt == 1:
-                    plain.set("n", 10)
-                    continue
-            assert tx.attempt == 2 and plain.get("n") == "11"
-
             kept: list[Any] = []
-            errors: list[BaseException] = []
 
-            async def leave(how: int) -> None:
-                attempts = atomic.transaction("n")
-                async for tx in attempts:
-                    tx.queue("SET", "n", 1)
-                    kept.append((attempts, tx))
-                    if how == 0:
-                        break
-                    if how == 1:
-                        return
-                    if how == 2:
-                        raise ZeroDivisionError
-                    await asyncio.sleep(60)
+            async def hang(tx: AsyncTransaction) -> None:
+                tx.queue("SET", "n", 1)
+                kept.append(tx)
+                await asyncio.sleep(60)
 
             for number in range(12):
-                task = asyncio.create_task(leave(number % 4))
-                while len(kept) == number:
+                task = asyncio.create_task(client.atomic().transaction("n", hang))
+                while len(kept) == 2 * number:
                     await asyncio.sleep(0.001)
-                if number % 4 == 3:
-                    task.cancel()
-                try:
+                task.cancel()
+                with pytest.raises(asyncio.CancelledError) as error:
                     await task
-                except (ZeroDivisionError, asyncio.CancelledError) as error:
-                    errors.append(error)
+                kept.append(error)
             await asyncio.to_thread(until, lambda: unwatched(plain) == 12)
-            assert plain.get("n") == "11"
+            assert not plain.exists("n")
 
     asyncio.run(main())
 
@@ -379,10 +325,12 @@ def test_o72_transactions_of_many_lose_no_update(url: str, plain: Any, half: str
         async def main() -> None:
             async with AsyncClient(url, server_timeout=PATIENT) as client:
 
+                async def add(tx: AsyncTransaction) -> None:
+                    tx.queue("SET", "n", int(await tx.get("n") or 0) + 1)
+
                 async def count() -> None:
                     for _ in range(10):
-                        async for tx in client.atomic().transaction("n", **options):
-                            tx.queue("SET", "n", int(await tx.get("n") or 0) + 1)
+                        await client.atomic().transaction("n", add, **options)
 
                 await asyncio.gather(*(count() for _ in range(50)))
 
@@ -622,12 +570,12 @@ def test_wrong_arguments_are_refused_before_anything_is_sent(run: Run, bed: Bed)
         ("fenced_update", ("k", 1, "return 1", "abc"), {}, "args = str"),
         ("fenced_update", ("k", 1, "return 1", [None]), {}, "args = NoneType"),
         ("fenced_update", ("k", 1, "return 1", [True]), {}, "args = bool"),
-        ("transaction", ([], None), {}, "keys"),
-        ("transaction", (["a", "a"], None), {}, "keys"),
-        ("transaction", ([b"a"], None), {}, "keys"),
-        ("transaction", ("a", None), {"max_attempts": 0}, "max_attempts"),
-        ("transaction", ("a", None), {"max_attempts": True}, "max_attempts"),
-        ("transaction", ("a", None), {"wait": -1}, "wait"),
+        ("transaction", ([], print), {}, "keys"),
+        ("transaction", (["a", "a"], print), {}, "keys"),
+        ("transaction", ([b"a"], print), {}, "keys"),
+        ("transaction", ("a", print), {"max_attempts": 0}, "max_attempts"),
+        ("transaction", ("a", print), {"max_attempts": True}, "max_attempts"),
+        ("transaction", ("a", print), {"wait": -1}, "wait"),
     ]
 
     async def body(atomic: Any) -> None:
@@ -675,18 +623,19 @@ def test_a_closed_client(url: str, plain: Any) -> None:
     client = Client(url, server_timeout=PATIENT)
     atomic = client.atomic()
     with pytest.raises(ClosedError):
-        for tx in atomic.transaction("n"):
-            tx.queue("SET", "n", 1)
-            client.close()
+        atomic.transaction("n", lambda tx: (tx.queue("SET", "n", 1), client.close()))
     asyncio.run(each_verb(Blocking(atomic), ClosedError, "closed"))
 
     async def main() -> None:
         client = AsyncClient(url, server_timeout=PATIENT)
         atomic = client.atomic()
+
+        async def body(tx: AsyncTransaction) -> None:
+            tx.queue("SET", "n", 1)
+            await client.close()
+
         with pytest.raises(ClosedError):
-            async for tx in atomic.transaction("n"):
-                tx.queue("SET", "n", 1)
-                await client.close()
+            await atomic.transaction("n", body)
         await each_verb(atomic, ClosedError, "closed")
 
     asyncio.run(main())
@@ -695,25 +644,21 @@ def test_a_closed_client(url: str, plain: Any) -> None:
 
 def test_a_transaction_is_of_no_use_in_a_forked_child(client: Client, plain: Any, fork: Fork) -> None:
     atomic = client.atomic()
-    loop = iter(atomic.transaction("n"))
-    tx = next(loop)
-    tx.queue("SET", "n", 1)
 
-    def child() -> int:
-        nonlocal loop
-        for call in (lambda: tx.get("n"), lambda: tx.queue("SET", "n", 2), lambda: next(loop)):
+    def child(tx: Transaction) -> int:
+        for call in (lambda: tx.get("n"), lambda: tx.queue("SET", "n", 2)):
             with pytest.raises(ClosedError, match="in process"):
                 call()
-        del loop
-        for mine in atomic.transaction("m"):
-            mine.queue("INCR", "m")
+        atomic.transaction("m", lambda mine: mine.queue("INCR", "m"))
         atomic.replace("k", "set", ["a"])
         return 7
 
-    assert wait_child(fork(child)) == 7
-    assert (plain.get("n"), plain.get("m")) == (None, "1")
-    with pytest.raises(StopIteration):
-        next(loop)
+    def body(tx: Transaction) -> None:
+        tx.queue("SET", "n", 1)
+        assert wait_child(fork(lambda: child(tx))) == 7
+        assert (plain.get("n"), plain.get("m")) == (None, "1")
+
+    atomic.transaction("n", body)
     assert plain.get("n") == "1", "the child has left it alone"
 
 
@@ -721,13 +666,14 @@ INTERRUPTED = """
 import sys, quorlock
 atomic = quorlock.Client(sys.argv[1], server_timeout=30, ttl=600).atomic()
 atomic.compare_and_set("first", None, "")
-for tx in atomic.transaction("n"):
+def body(tx):
     print("ready", flush=True)
     sys.stdin.readline()
     if sys.argv[2] == "commit":
         tx.queue("SET", "n", 1)
     else:
         atomic.compare_and_set("n", None, "1")
+atomic.transaction("n", body)
 """
 
 
@@ -754,12 +700,11 @@ def test_cancelling_a_task_ends_its_call(bed: Bed, url: str, plain: Any) -> None
         atomic = client.atomic()
         await atomic.compare_and_set("first", None, "")
 
-        async def commit() -> None:
-            async for tx in atomic.transaction("n"):
-                bed.ask("proxy-set", 0, "mute")
-                tx.queue("SET", "n", 1)
+        async def body(tx: AsyncTransaction) -> None:
+            bed.ask("proxy-set", 0, "mute")
+            tx.queue("SET", "n", 1)
 
-        task = asyncio.create_task(commit())
+        task = asyncio.create_task(atomic.transaction("n", body))
         await asyncio.to_thread(until, lambda: plain.exists("n"))
         begin = time.monotonic()
         task.cancel()
@@ -828,6 +773,6 @@ def test_a_gate_is_shared_by_threads() -> None:
 
 def test_they_belong_to_the_process(client: Client) -> None:
     atomic = client.atomic()
-    for thing in (atomic, atomic.transaction("n"), next(iter(atomic.transaction("n")))):
+    for thing in (atomic, atomic.transaction("n", lambda tx: tx)):
         with pytest.raises(TypeError, match="cannot be copied or pickled"):
             pickle.dumps(thing)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import redis.asyncio
 
-from quorlock import AsyncClient, AsyncTransaction, Client, InvalidArgumentError, Transaction, current_lease
+from quorlock import AsyncClient, AsyncTransaction, Client, InvalidArgumentError, ResultNotStoredError, Transaction, current_lease
 
 
 async def coroutine(_: object) -> None: ...
@@ -62,7 +62,7 @@ class Handler:
 
 def runners(client: Any) -> list[Any]:
     """Return every way to run a function of one argument. The first two record nothing."""
-    job, tick = client.run_once("a", keep=60), client.scheduled(lambda: "b", every=3600)
+    job, tick = client.run_once(lambda: "a", keep=60), client.scheduled(lambda: "b", every=3600)
     return [
         lambda body: client.locked("c")(body)(None),
         client.election("d").run,
@@ -84,52 +84,68 @@ def test_a_wrapper_does_not_hide_that_a_function_has_not_run(client: Client, laz
     assert not any(client.inspect(name).held for name in "abcd")
 
 
-def test_a_wrapper_may_run_what_it_wraps(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_wrapper_may_run_what_it_wraps(client: Client) -> None:
     for run in runners(client)[:2]:
         assert run(functools.wraps(generator)(lambda _: list(generator(_)))) == [None]
         assert run(functools.wraps(coroutine)(lambda _: asyncio.run(Handler()(_)))) is True
-    assert "unfinished work" not in caplog.text
 
 
-@pytest.mark.parametrize("make", [generator, async_generator, MANAGERS[0], lambda _: Future(), lambda _: map(str, "ab")])
-def test_unfinished_work_that_may_be_meant_is_returned_with_one_warning(client: Client, make: Any, caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize("make", [generator, async_generator, MANAGERS[0], lambda _: Future(), lambda _: map(str, "ab"), lambda _: (x for x in "ab")])
+def test_unfinished_work_is_refused_unless_it_is_inside_a_list(client: Client, make: Any) -> None:
     work = make(None)
-    lock, election = runners(client)[:2]
-
-    def export(_: object) -> Any:
-        return work
-
-    assert lock(export) is lock(export) is election(lambda _: work) is work
-    assert caplog.text.count("unfinished work") == 2 and "export returned a" in caplog.text
+    for run in runners(client):
+        with pytest.raises(InvalidArgumentError, match="has not run|unfinished work"):
+            run(lambda _: work)
+    assert all(run(lambda _: [work]) == [work] for run in runners(client)[:2])
+    assert client.stats().holding == 0
 
 
-def test_only_a_job_warns_of_a_returned_function(client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    runners(client)[0](lambda _: logged)
-    assert "unfinished work" not in caplog.text
-    client.scheduled("job", every=60).run(lambda _: logged)
-    assert "returned a function" in caplog.text
+def test_only_a_job_refuses_a_returned_function(client: Client) -> None:
+    assert runners(client)[0](lambda _: logged) is logged
+    job = client.scheduled("job", every=60).at(1_750_000_000)
+    with pytest.raises(InvalidArgumentError, match="unfinished work"):
+        job.run(lambda _: logged)
+    assert job.attempt(lambda _: None).ran
 
 
-def test_an_awaitable_client_is_no_unfinished_work(client: Client, caplog: pytest.LogCaptureFixture) -> None:
-    value = redis.asyncio.Redis()
-    assert runners(client)[0](lambda _: value) is value
-    assert "unfinished work" not in caplog.text
+def test_an_awaitable_client_and_a_finished_future_are_values(client: Client) -> None:
+    finished: Future[int] = Future()
+    finished.set_result(1)
+    for value in redis.asyncio.Redis(), finished:
+        assert runners(client)[0](lambda _, value=value: value) is value
 
 
-def test_an_async_function_may_return_a_follow_up_unless_it_is_recorded_as_done(url: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_job_that_returns_a_running_future_is_done(client: Client, url: str) -> None:
+    async def start(_: object) -> Any:
+        return asyncio.get_running_loop().create_future()
+
+    async def main() -> None:
+        async with AsyncClient(url, server_timeout=1) as twin:
+            for job in twin.run_once("async", keep=60), twin.scheduled("async", every=60).at(1_750_000_000):
+                with pytest.raises(InvalidArgumentError, match="unfinished work"):
+                    await job.run(start)
+
+    asyncio.run(main())
+    for job in client.run_once("blocking", keep=60), client.scheduled("blocking", every=60).at(1_750_000_000):
+        with pytest.raises(InvalidArgumentError, match="unfinished work"):
+            job.run(lambda _: Future())
+    for name in "async", "blocking":
+        assert client.scheduled(name, every=60).at(1_750_000_000).attempt(print).skipped == "done"
+        with pytest.raises(ResultNotStoredError, match="has already run"):
+            client.run_once(name, keep=60).run(print)
+
+
+def test_an_async_function_must_await_its_follow_up(url: str) -> None:
     async def prepare(_: object) -> Any:
         return asyncio.sleep(0, "sent")
 
     async def main() -> None:
         async with AsyncClient(url, server_timeout=1) as client:
-            for run in runners(client)[:2]:
-                assert await (await run(prepare)) == "sent"
-            for run in runners(client)[2:]:
+            for run in runners(client):
                 with pytest.raises(InvalidArgumentError, match="await it in the body"):
                     await run(prepare)
 
     asyncio.run(main())
-    assert "prepare returned a coroutine" in caplog.text
 
 
 def test_the_async_client_runs_wrapped_functions_under_the_lock(url: str) -> None:

@@ -92,12 +92,7 @@ def test_a_block_does_not_replace_the_lease_of_a_decorated_function(client: Clie
     asyncio.run(main())
 
 
-def test_a_forked_child_keeps_its_parents_lease_and_warns_once_in_its_own_block(
-    client: Client, fork: Callable[[Callable[[], object]], int], caplog: pytest.LogCaptureFixture
-) -> None:
-    def warnings() -> int:
-        return sum("current_lease() returns the lease on 'parent'" in message for message in caplog.messages)
-
+def test_a_forked_childs_own_block_hides_its_parents_function(client: Client, fork: Callable[[Callable[[], object]], int]) -> None:
     @client.locked("function")
     def own_function() -> None:
         with client.lock("inner"):
@@ -106,15 +101,15 @@ def test_a_forked_child_keeps_its_parents_lease_and_warns_once_in_its_own_block(
     def child() -> None:
         assert current_lease().name == "parent"
         own_function()
-        assert warnings() == 0
         for _ in range(2):
             with client.lock("own"):
-                assert current_lease().name == "parent" and warnings() == 1
+                assert current_lease().name == "own"
+            assert current_lease().name == "parent"
 
     @client.locked("parent")
     def parent() -> None:
         with client.lock("inherited"):
             assert os.waitpid(fork(child), 0)[1] == 0
-            assert current_lease().name == "parent" and warnings() == 0
+            assert current_lease().name == "parent"
 
     parent()

@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import re
-import warnings
 from collections.abc import Callable
 
 import pytest
@@ -40,7 +39,7 @@ def test_a_name_function_gets_the_arguments_that_it_declares(client: Client) -> 
         client.locked(lambda id: f"orders/{id}")(lambda self, number: None)
 
 
-def test_a_name_that_looks_like_a_template_is_reported(client: Client) -> None:
+def test_a_name_that_looks_like_a_template_is_refused(client: Client) -> None:
     def pay(number: int) -> str:
         return current_lease().name
 
@@ -55,11 +54,19 @@ def test_a_name_that_looks_like_a_template_is_reported(client: Client) -> None:
     ]
     for decorate in decorations:
         for name in ("orders/{number}", "orders/{number.real}", "orders/{number:03}"):
-            with pytest.warns(UserWarning, match=re.escape(f"lambda number: f{name!r}")) as warned:
+            with pytest.raises(InvalidArgumentError, match=re.escape(f"lambda number: f{name!r}")):
                 decorate(name)
-            assert warned[0].filename == __file__
-        with warnings.catch_warnings(action="error"):
+    assert client.locked("{orders}/all")(pay)(1) == "{orders}/all"
+    assert client.locked(lambda: "orders/{number}")(pay)(1) == "orders/{number}"
+    for decorate in decorations[1::2]:
+        with pytest.raises(InvalidArgumentError, match=re.escape("lambda number: f'{{orders}}/all/{number}'")):
             decorate("{orders}/all")
-    with warnings.catch_warnings(action="ignore"):
-        assert client.locked("orders/{number}")(pay)(1) == "orders/{number}"
     asyncio.run(twin.close())
+
+
+def test_a_name_function_without_parameters_works_above_a_decorator_that_injects_an_argument(client: Client) -> None:
+    def handler(session: str, event: int) -> int:
+        return event
+
+    injected = functools.wraps(handler)(lambda *args: handler("session", *args))
+    assert client.run_once(lambda: "handler", keep=60)(injected)(7) == 7

@@ -1,8 +1,7 @@
-"""Uses each handle in every way after its scope has ended. The use must fail, warn, or be listed as harmless."""
+"""Uses each handle in every way after its scope has ended. The use must fail, or be listed as harmless."""
 # mypy: ignore-errors
 
 import asyncio
-import logging
 from fnmatch import fnmatchcase
 
 import endings
@@ -37,19 +36,16 @@ async def repeat(name, call, handle):
     return result
 
 
-async def problem_of(case, use, caplog):
-    caplog.clear()
+async def problem_of(case, use):
     try:
         await use
     except QuorlockError as error:
         return None if error.kind in ("closed", "lost", "invalid") else f"{case}: {error!r}"
-    # The core's own events come from another thread, and may be about an earlier case.
-    has_warned = any(each.levelno == logging.WARNING and each.threadName == "MainThread" for each in caplog.records)
-    return None if has_warned else f"{case}: silently accepted"
+    return f"{case}: silently accepted"
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_a_lease_or_transaction_is_useless_after_its_end(request, url, caplog, form):
+def test_a_lease_or_transaction_is_useless_after_its_end(request, url, form):
     async def outcomes(bench, client):
         calls, places = await record(bench, client), public_methods(form)
         for kind, ways in ENDINGS[form].items():
@@ -61,7 +57,7 @@ def test_a_lease_or_transaction_is_useless_after_its_end(request, url, caplog, f
                     handle = await done(end(client, case := Case(bench)))
                     assert kind != "Lease" or (not handle.held and handle.remaining == 0)
                     use = run_with(bench, client, call, places[name], *parameters, handle) if parameters else repeat(name, call, handle)
-                    yield await problem_of(f"{name} after {end.__name__}", use, caplog)
+                    yield await problem_of(f"{name} after {end.__name__}", use)
                     for lease in case.kept if kind == "Lease" else ():
                         await done(lease.release())
 
@@ -76,13 +72,13 @@ def test_a_lease_or_transaction_is_useless_after_its_end(request, url, caplog, f
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_nothing_works_after_its_client_is_closed(request, url, caplog, form):
+def test_nothing_works_after_its_client_is_closed(request, url, form):
     async def main():
         async with Bench(form, url) as bench:
             calls = await record(bench, client := bench.client())
             await done(client.close())
             found = [
-                await problem_of(f"{name} after close", repeat(name, call, call.bound.args[0]), caplog)
+                await problem_of(f"{name} after close", repeat(name, call, call.bound.args[0]))
                 for name, call in calls.items()
                 if "self" in call.bound.arguments and not any(fnmatchcase(name, each) for each in HARMLESS_AFTER_CLOSE)
             ]

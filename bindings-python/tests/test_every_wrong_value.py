@@ -14,7 +14,7 @@ from fnmatch import fnmatchcase
 import pytest
 from tables import Bench, done, public_methods, record, run_with, verdict
 
-from quorlock import InvalidArgumentError
+from quorlock import InvalidArgumentError, ResultNotStoredError
 
 # "method(parameter) = value": why it is not refused.
 ACCEPTED = {
@@ -134,9 +134,9 @@ def server_timeout():
 
 
 @pytest.mark.parametrize("kind", RESULTS)
-def test_a_result_that_json_lacks_is_never_stored_as_empty(client, caplog, kind):
+def test_a_result_that_json_lacks_is_never_stored_as_empty(client, kind):
     for i, value in enumerate([RESULTS[kind], {"nested": [RESULTS[kind]]}]):
-        caplog.clear()
         job = client.run_once(f"job{i}", keep=600)
         assert job.run(lambda _, value=value: value) is value
-        assert job.result().value is None and "is not kept" in caplog.text
+        with pytest.raises(ResultNotStoredError):
+            job.result()

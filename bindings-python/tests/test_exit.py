@@ -157,12 +157,13 @@ holds.wait()
     assert keys() == ["lock:{job}"] and ttl(url, "job") > 10
 
 
-def test_a_collected_client_disconnects_and_the_exit_releases_its_forgotten_lease(url: str, keys: Keys) -> None:
-    code = """
+@pytest.mark.parametrize("renew", [False, True])
+def test_the_exit_releases_the_forgotten_lease_of_a_collected_client(url: str, keys: Keys, renew: bool) -> None:
+    code = f"""
 import gc, logging, sys, warnings, quorlock
 warnings.simplefilter("ignore", ResourceWarning)
 logging.disable()
-quorlock.Client(sys.argv[1], server_timeout=2).acquire("a")
+quorlock.Client(sys.argv[1], server_timeout=2).acquire("a", renew={renew})
 gc.collect()
 print("forgotten", flush=True)
 sys.stdin.readline()
@@ -172,7 +173,7 @@ sys.stdin.readline()
         before = len(plain.client_list())
         process = python(code, url)
         assert line(process) == "forgotten"
-        until(lambda: len(plain.client_list()) == before)
+        until(lambda: (len(plain.client_list()) > before) == renew)
     assert keys() == ["lock:{a}"]
     assert (*finish(process), process.returncode) == ("", "", 0)
     assert keys() == []

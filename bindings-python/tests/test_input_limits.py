@@ -18,7 +18,7 @@ def test_an_endless_iterable_is_refused(client: Client) -> None:
     calls: list[tuple[str, Callable[[], object]]] = [
         ("names", lambda: client.lock_all(endless())),
         ("urls", lambda: Client(endless("memory://"))),
-        ("keys", lambda: atomic.transaction(endless())),
+        ("keys", lambda: atomic.transaction(endless(), print)),
         ("keys", lambda: atomic.fenced_update(endless(), 1, "return 1")),
         ("args", lambda: atomic.fenced_update("a", 1, "return 1", itertools.repeat(b""))),
     ]

@@ -153,6 +153,9 @@ def test_close_ends_waits_and_leases(url: str, other: quorlock.Client, keys: Key
         thread.join()
         assert [type(failure) for failure in failures] == [ClosedError]
         assert lease.lost_reason == "closed"
+        assert keys() == ["lock:{a}", "lock:{b}"]
+        with pytest.raises(LockLostError), lease:
+            pytest.fail("the block has begun without its lock")
         assert keys() == ["lock:{b}"]
     with pytest.raises(ClosedError):
         client.acquire("a")
@@ -253,17 +256,18 @@ def test_locked_refuses_what_it_cannot_hold(client: quorlock.Client) -> None:
 
 
 @pytest.mark.quick
-def test_a_collected_lease_warns_and_runs_out(
+def test_a_collected_lease_warns_and_is_renewed_until_its_client_closes(
     bed: Bed, client: quorlock.Client, keys: Keys, caplog: pytest.LogCaptureFixture
 ) -> None:
     lease = client.acquire("a", ttl=5)
     with pytest.warns(ResourceWarning, match='quorlock lease "a" was never released'):
         del lease
         gc.collect()
-    collected = time.monotonic()
-    assert bed.cmd(0, "PTTL", "lock:{a}") > 0, "it is never released early"
+    until(lambda: bed.cmd(0, "PTTL", "lock:{a}") < 4_000, 15)
+    until(lambda: bed.cmd(0, "PTTL", "lock:{a}") > 4_000, 15)
+    client.close()
+    assert keys() == ["lock:{a}"], "its work may still be running"
     until(lambda: keys() == [], 15)
-    assert time.monotonic() - collected < 10, "nobody renews it"
     until(lambda: [r for r in caplog.records if r.name == "quorlock" and r.levelno == logging.WARNING])
 
 

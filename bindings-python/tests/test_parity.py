@@ -36,7 +36,7 @@ VERBS = {
     quorlock.RunOnce: {"name", "run", "attempt", "result", "forget"},
     quorlock.ScheduledJob: {"name", "at", "again", "run", "attempt", "record", "forget"},
 }
-# `transaction` gives what is awaited, or a loop; `watch` gives what is looped over.
+# `transaction` gives what is awaited; `watch` gives what is looped over.
 LOCAL = {"stats", "prometheus", "lock", "locked", "ensure_held", "atomic", "rate_limit", "transaction", "queue", "watch", "plus"}
 LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis", "scheduled", "at", "again", "rate_limit_stats"}
 

@@ -215,13 +215,13 @@ def test_releasing_a_level_wakes_only_its_own_watcher(client: Client) -> None:
         assert outer.held
 
 
-def test_a_forgotten_level_leaves_the_lock_to_its_ttl(client: Client) -> None:
+def test_a_forgotten_level_keeps_the_lock(client: Client) -> None:
     with client.lock("a", reentrant=True) as outer:
         with pytest.warns(ResourceWarning, match="never released"):
             client.acquire("a", reentrant=True)
             gc.collect()
         outer.confirm()
-    assert client.inspect("a").held and client.stats().abandoned == 1
+    assert client.inspect("a").held and client.stats().holding == 1
 
 
 def test_a_read_lock_cannot_be_upgraded(client: Client) -> None:

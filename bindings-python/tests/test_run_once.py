@@ -43,9 +43,9 @@ def test_a_decorated_function_runs_once(client: quorlock.Client, other: quorlock
     assert (nightly.__name__, nightly.__doc__) == ("nightly", "Makes the report.")
     with ThreadPoolExecutor(8) as pool:
         given = list(pool.map(lambda _: nightly(), range(20)))
-    assert given == ["grün".encode()] * 20 and runs == ["nightly"], "who ran it and who waited are given the same"
+    assert given == ["grün"] * 20 and runs == ["nightly"], "who ran it and who waited are given the same"
     job = other.run_once("nightly", keep=60)
-    assert job.result() == JobResult("grün".encode()) and keys() == ["lock:{nightly}:result"]
+    assert job.result() == JobResult("grün") and keys() == ["lock:{nightly}:result"]
     job.forget()
     assert job.result() is None
     nightly()
@@ -80,7 +80,7 @@ def test_a_failure_is_no_success(client: quorlock.Client, keys: Keys) -> None:
     assert job.run(fails) == b"x" * 64 * 1024
 
 
-@pytest.mark.parametrize("given", [{"sent": 3, "to": ["Ada", None]}, 3, 0.1, True, [], "text", b"\xff", None])
+@pytest.mark.parametrize("given", [{"sent": 3, "to": ["Ada", None]}, 3, 0.1, True, [], "text", "", "\ud800", b"ok", b"\xff", None])
 def test_what_it_gives_comes_back_as_it_was(client: quorlock.Client, other: quorlock.Client, given: Any) -> None:
     runs: list[str] = []
 
@@ -89,28 +89,23 @@ def test_what_it_gives_comes_back_as_it_was(client: quorlock.Client, other: quor
         runs.append("mail")
         return given
 
-    as_kept = given.encode() if isinstance(given, str) else given
-    assert [mail(), mail()] == [as_kept] * 2 and type(mail()) is type(as_kept) and runs == ["mail"]
-    assert other.run_once("mail", keep=60).result() == JobResult(as_kept)
+    assert [mail(), mail()] == [given] * 2 and type(mail()) is type(given) and runs == ["mail"]
+    assert other.run_once("mail", keep=60).result() == JobResult(given)
 
 
 def test_what_other_languages_keep(client: quorlock.Client, bed: Bed) -> None:
-    for kept, value in {'17j{"sent":3}': {"sent": 3}, "17+3": b"3", "17-": None, "17?later": None}.items():
+    for kept, value in {'17j{"sent":3}': {"sent": 3}, "17+3": b"3", "17-": None, "017+3": "3"}.items():
         bed.cmd(0, "SET", "lock:{mail}:result", kept)
         assert client.run_once("mail", keep=60).run(lambda lease: b"again") == value
 
 
-@pytest.mark.parametrize(
-    "given", [object(), {1, 2}, float("nan"), "\ud800", "x" * 70_000, {"a": "x" * 70_000}], ids=lambda given: str(given)[:9]
-)
-def test_what_cannot_be_kept_has_run_too(
-    client: quorlock.Client, caplog: pytest.LogCaptureFixture, given: Any
-) -> None:
+@pytest.mark.parametrize("given", [object(), {1, 2}, float("inf"), "x" * 70_000, {"a": "x" * 70_000}], ids=lambda given: str(given)[:9])
+def test_what_cannot_be_kept_reaches_only_the_caller_that_ran_the_job(client: quorlock.Client, caplog: pytest.LogCaptureFixture, given: Any) -> None:
     job = client.run_once("mail", keep=60)
-    first = job.attempt(lambda lease: given)
-    assert first.how == "ran" and first.value == (given.encode() if given == "x" * 70_000 else given) or given != given
-    assert job.attempt(lambda lease: given) == JobOutcome("kept", None)
-    until(lambda: [record.levelname for record in caplog.records if "not kept" in record.getMessage()] == ["WARNING"])
+    assert job.attempt(lambda lease: given) == JobOutcome("ran", given)
+    with pytest.raises(quorlock.ResultNotStoredError, match="has already run"):
+        job.run(lambda lease: pytest.fail("it runs again"))
+    until(lambda: [record.levelname for record in caplog.records if "cannot be stored" in record.getMessage()] == ["WARNING"])
 
 
 def test_callers_can_tell_how_it_went(client: quorlock.Client, other: quorlock.Client) -> None:
@@ -118,7 +113,7 @@ def test_callers_can_tell_how_it_went(client: quorlock.Client, other: quorlock.C
     def report(day: int) -> str:
         return f"day {day}"
 
-    assert [report.attempt(1), report.attempt(1)] == [JobOutcome("ran", b"day 1"), JobOutcome("kept", b"day 1")]
+    assert [report.attempt(1), report.attempt(1)] == [JobOutcome("ran", "day 1"), JobOutcome("kept", "day 1")]
     with other.lock("report/2"):
         assert report.attempt(2) == JobOutcome("skipped", None) and report(2) is None
 
@@ -151,7 +146,7 @@ def test_a_cancelled_call_does_not_take_back_that_it_has_run(url: str, other: qu
                 await run
 
     asyncio.run(main())
-    assert other.run_once("a", keep=60).run(lambda lease: "twice") == b"paid"
+    assert other.run_once("a", keep=60).run(lambda lease: "twice") == "paid"
 
 
 def test_who_comes_while_it_runs(client: quorlock.Client, other: quorlock.Client) -> None:
@@ -198,12 +193,12 @@ def test_in_asyncio(url: str, other: quorlock.Client, keys: Keys) -> None:
                 runs.append(0)
 
             assert report.__doc__ == "Makes it."
-            assert await asyncio.gather(*(report(day % 2) for day in range(10))) == [b"day 0", b"day 1"] * 5
+            assert await asyncio.gather(*(report(day % 2) for day in range(10))) == ["day 0", "day 1"] * 5
             assert sorted(runs) == [0, 1]
             assert await nightly() is None and await nightly() is None
             assert sorted(runs) == [0, 0, 0, 1]
             job = client.run_once("report/1", keep=60)
-            assert await job.result() == JobResult(b"day 1")
+            assert await job.result() == JobResult("day 1")
             await job.forget()
             assert await job.result() is None
 

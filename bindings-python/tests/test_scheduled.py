@@ -58,7 +58,7 @@ def test_a_decorated_function_runs_once_per_tick(client: Client) -> None:
 
 def test_a_method_can_be_decorated(client: Client) -> None:
     class Reports:
-        @client.scheduled(lambda: "report", cron="@yearly")
+        @client.scheduled(lambda: "report", cron="@yearly", tz="UTC")
         def make(self, pages: int) -> object:
             return self, pages
 
@@ -161,27 +161,25 @@ def test_a_naive_datetime_is_rejected_with_advice() -> None:
         Client("memory://times").scheduled("report").at(datetime(2025, 6, 15))
 
 
-def test_a_name_that_looks_like_a_template_causes_a_warning() -> None:
-    with pytest.warns(UserWarning, match="not a template.*scheduled") as caught:
-        Client("memory://names").scheduled("report/{tenant}", every=60)(lambda tenant: None)
-    assert caught[0].filename == __file__
+def test_a_name_that_looks_like_a_template_is_refused() -> None:
+    with pytest.raises(InvalidArgumentError, match="not a template"):
+        Client("memory://names").scheduled("report/{tenant}", every=60)(lambda tenant=None: None)
 
 
-def test_a_fixed_name_causes_a_warning_only_if_the_function_requires_arguments() -> None:
+def test_a_fixed_name_is_refused_only_if_the_function_requires_arguments() -> None:
     job = Client("memory://names").scheduled("export", every=60)
-    with pytest.warns(UserWarning, match="only the first call of each tick runs.*lambda region: f'export/{region}'") as caught:
+    with pytest.raises(InvalidArgumentError, match="only the first call would run.*lambda region: f'export/{region}'"):
         job(lambda self, region, pages=1: None)
-    assert caught[0].filename == __file__
     job(lambda self, pages=1, *args, **options: None)
 
     async def export(region: str) -> None: ...
 
-    with pytest.warns(UserWarning, match="does not depend on the arguments"):
+    with pytest.raises(InvalidArgumentError, match="does not depend on the arguments"):
         AsyncClient("memory://names").scheduled("export", every=60)(export)
 
 
 def test_a_name_function_makes_one_job_for_each_value(client: Client) -> None:
-    @client.scheduled(lambda region: f"export/{region}", cron="@yearly")
+    @client.scheduled(lambda region: f"export/{region}", cron="@yearly", tz="UTC")
     def export(region: str, pages: int = 1) -> str:
         return region * pages
 
@@ -197,7 +195,7 @@ def test_a_name_function_and_again_work_with_asyncio() -> None:
     async def main() -> list[str | None]:
         async with AsyncClient("memory://regions") as client:
 
-            @client.scheduled(lambda region: f"export/{region}", cron="@yearly")
+            @client.scheduled(lambda region: f"export/{region}", cron="@yearly", tz="UTC")
             async def export(region: str) -> str:
                 return region
 
@@ -371,7 +369,7 @@ except KeyboardInterrupt:
 def test_gevent_greenlets_wait_for_each_other_and_have_their_own_run(url: str) -> None:
     code = """import gevent, quorlock, sys
 client = quorlock.Client(sys.argv[1], wait=60)
-@client.scheduled("report", cron="@yearly")
+@client.scheduled("report", cron="@yearly", tz="UTC")
 def report():
     while quorlock.current_run().attempt == 1:
         if client.inspect("report").waiters:
@@ -397,13 +395,15 @@ job.at(1750000000).run(lambda run: job.at(1750000060).run(repr))
 job.at(1750000000).run(repr)
 print(*(span.attributes.get("quorlock.outcome") or span.attributes["quorlock.end"] for span in spans.get_finished_spans()))
 """
-    assert finish(python(code, url)) == ("acquired busy released done\n", "")
+    out, err = finish(python(code, url))
+    assert out == "acquired busy released done\n"
+    assert err.startswith("skipping ticks until another run of the job ends") and err.count("\n") == 1
 
 
 def test_a_decorated_async_function_runs_once_per_tick(url: str) -> None:
     async def main() -> None:
         async with AsyncClient(url) as client:
-            job = client.scheduled("report", cron="@yearly")
+            job = client.scheduled("report", cron="@yearly", tz="UTC")
 
             @job
             async def report(pages: int = 1) -> int:
@@ -503,3 +503,18 @@ def test_a_second_cancellation_does_not_wait_for_an_unreachable_server(bed: Bed,
             assert task.cancelled()
 
     asyncio.run(main())
+
+
+def test_a_run_that_blocks_later_ticks_causes_one_warning(client: Client, other: Client, caplog: pytest.LogCaptureFixture) -> None:
+    def call(worker: Client, minute: int, body: Any = print) -> TickOutcome[Any]:
+        return worker.scheduled("backup", every=60, wait=0).at(1_750_000_020 + 60 * minute).attempt(body)
+
+    def warnings() -> list[str]:
+        return [each for each in caplog.messages if "skipping ticks" in each or "lock broken" in each]
+
+    for start in 0, 10:
+        skips = call(client, start, lambda _, start=start: [call(other, start + later).skipped for later in range(4)]).value
+        assert skips == ["busy", "overlap", "overlap", "overlap"]
+    other.break_lock("last")  # Its event follows all others.
+    until(lambda: any("lock broken" in each for each in warnings()))
+    assert len(warnings()) == 3 and "max_hold" in warnings()[0]

@@ -52,12 +52,15 @@ def test_close_leaves_the_lock_of_a_thread_that_outlasts_the_drain(url, keys, ba
     assert left == ["lock:{order}"] and keys() == []
 
 
-def test_close_inside_a_block_leaves_that_lock_and_releases_a_bare_lease(url, keys):
+def test_close_leaves_the_locks_of_blocks_and_of_bare_leases(url, keys):
     client = Client(url)
     bare = client.acquire("bare")
     with pytest.raises(LockLostError), client.lock("order"):
         client.close()
-        assert keys() == ["lock:{order}"] and bare.lost
+        assert keys() == ["lock:{bare}", "lock:{order}"] and bare.lost
+    assert keys() == ["lock:{bare}"]
+    with pytest.raises(LockLostError):
+        bare.release()
     assert keys() == []
 
 

@@ -83,8 +83,7 @@ def updates(client: Client) -> None:
         return tx.attempt
 
     attempts: int = atomic.transaction(["stock", "taken"], take, max_attempts=5, wait=pause())
-    for tx in atomic.transaction("stock", wait=1):
-        print(attempts, take(tx), tx.read("HGETALL", "h"))
+    print(attempts, atomic.transaction("stock", lambda tx: tx.read("HGETALL", "h"), wait=1))
 
     def lines() -> Iterator[str]:
         yield "a"
@@ -109,8 +108,7 @@ async def asynchronous_updates(client: AsyncClient) -> None:
         return tx.attempt
 
     attempts: int = await atomic.transaction(["stock", "taken"], take, max_attempts=5)
-    async for tx in atomic.transaction("stock", wait=1):
-        print(attempts, balances, await take(tx), await tx.read("HGETALL", "h"))
+    print(attempts, balances, await atomic.transaction("stock", lambda tx: tx.read("HGETALL", "h"), wait=1))
 
     async def lines() -> AsyncIterator[str]:
         yield "a"

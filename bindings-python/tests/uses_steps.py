@@ -132,7 +132,7 @@ class UsesSteps:
             run = next(run for of, run in reversed(self.runs) if of == slot)
             with suppress(InvalidStateError):  # the loss has cancelled it
                 run.given.set_result(text)
-            assert run.ended.result() == (text and text.encode())
+            assert run.ended.result() == text
             return "ok"
         if verb == "result":
             found = self.finish(job.result())
@@ -145,6 +145,6 @@ def label(leader: quorlock.LockInfo | None) -> str:
     return "nobody" if leader is None else (leader.holder and leader.holder.label) or "none"
 
 
-def done(result: bytes | None) -> str:
+def done(result: str | None) -> str:
     """How scenarios say that a job has run."""
-    return f"done,{'none' if result is None else result.decode()}"
+    return f"done,{'none' if result is None else result}"

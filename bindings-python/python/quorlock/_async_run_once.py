@@ -5,11 +5,11 @@ from typing import Any, ParamSpec, cast
 
 from . import _blocks, _events, _observer, _quorlock
 from ._async_lock import AsyncLease
-from ._body import as_body, check_body, check_decorated, has_run
+from ._body import as_body, check_body, check_decorated
 from ._decorators import under, wraps
 from ._errors import LockBusyError
 from ._loop import run
-from ._names import Namer, warn_of_template
+from ._names import Namer, check_job_name
 from ._run_once import AsyncJobFunction, BaseRunOnce, JobOutcome, JobResult
 
 P = ParamSpec("P")
@@ -34,7 +34,7 @@ class AsyncRunOnce(BaseRunOnce):
         Raises:
             LockBusyError: When `wait` expired, the job was running elsewhere or waiting for `retry_after`.
             LockLostError: The lease ended before completion was recorded. The job may run again.
-            ResultNotStoredError: With `codec="json"`, the job has run but its result could not be stored.
+            ResultNotStoredError: The job has run, but its result could not be stored.
             ServerRefusedError: The job has used up `max_attempts`, or the server rejected the request.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ClosedError: The client is closed.
@@ -53,7 +53,7 @@ class AsyncRunOnce(BaseRunOnce):
             return JobOutcome("kept", self._decode(begun))
         async with AsyncLease(begun) as lease:
             with under(lease):
-                given, value, failure = self._encode(has_run(await body(lease), body, awaited=True))
+                given, value, failure = self._encode(await body(lease), body, awaited=True)
             await run(self._native.finish(begun, *given))
         if failure is not None:
             raise failure
@@ -63,7 +63,7 @@ class AsyncRunOnce(BaseRunOnce):
         """Return the job's cached result, or None if it has not run or the result has expired.
 
         Raises:
-            ResultNotStoredError: With `codec="json"`, the job has run but its result could not be stored.
+            ResultNotStoredError: The job has run, but its result could not be stored.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
@@ -82,9 +82,14 @@ class AsyncRunOnce(BaseRunOnce):
         await run(self._native.forget())
 
     def __call__(self, function: Callable[P, Coroutine[Any, Any, Any]]) -> AsyncJobFunction[P]:
-        """Decorate a function so that each call goes through this job's `run`."""
-        warn_of_template(self.name, function, stacklevel=3)
-        return once(function, lambda args, kwargs: self.name, lambda _: self)
+        """Decorate a function so that each call goes through this job's `run`.
+
+        Raises:
+            InvalidArgumentError: The function requires an argument, so all calls would share one result. Pass a function as the name.
+        """
+        decorated = once(function, lambda args, kwargs: self.name, lambda _: self)
+        check_job_name(self.name, function)
+        return decorated
 
 
 def once(function: Callable[P, Coroutine[Any, Any, Any]], name_of: Namer, job: Callable[[str], AsyncRunOnce]) -> AsyncJobFunction[P]:

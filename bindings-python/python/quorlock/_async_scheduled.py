@@ -5,7 +5,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _blocks, _events, _loop, _observer, _quorlock
 from ._async_lock import AsyncLease
-from ._body import as_body, check_body, check_decorated, has_run
+from ._body import as_body, check_body, check_decorated, check_job_result
 from ._decorators import wraps
 from ._job_record import JobRecord, job_record
 from ._names import NameFunction, namer
@@ -68,7 +68,8 @@ class AsyncScheduledJob(BaseScheduledJob):
             run = JobRun(begun, lease)
             try:
                 with running(run):
-                    value = has_run(await body(run), body, awaited=True)
+                    value = await body(run)
+                unfinished = check_job_result(value, body, awaited=True)
             except BaseException as error:
                 # A lost lease cancels this task at its next await, which would replace the body's exception.
                 if lease.held:
@@ -76,6 +77,8 @@ class AsyncScheduledJob(BaseScheduledJob):
                         await _loop.run(record_exception(begun, error))
                 raise
             await _loop.run(begun.succeed())
+        if unfinished is not None:
+            raise unfinished
         return TickOutcome(True, value, run.tick, None, None)
 
     async def record(self) -> JobRecord:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from . import _quorlock
 from ._base import Duration, ProcessBound
+from ._body import check_body
 from ._errors import InvalidArgumentError
 
 Value: TypeAlias = bytes | str | int
@@ -31,6 +32,9 @@ Scores: TypeAlias = Mapping[str, float] | Mapping[bytes, float] | Mapping[int, f
 
 Progress: TypeAlias = Callable[[int], object]
 """Told how much has been written so far."""
+
+NO_BODY: Any = None
+"""The default of a transaction's body, so that omitting it raises an error with the remedy."""
 
 
 class Balances(NamedTuple):
@@ -60,9 +64,18 @@ class BaseAtomic(ProcessBound):
     def __init__(self, native: _quorlock.Atomic) -> None:
         self._native = native
 
+    def _begin(
+        self, keys: Keys, body: Callable[..., Any], max_attempts: int | None, wait: Duration | None, *, asynchronous: bool
+    ) -> _quorlock.Attempts:
+        """Check the arguments of a transaction. Nothing is sent yet."""
+        if body is NO_BODY:
+            raise InvalidArgumentError("body = None: is required, because a transaction is not a loop: pass the loop's body as a function")
+        check_body(body, asynchronous=asynchronous)
+        return self._native.begin(keys if isinstance(keys, str) else tuple(islice(keys, _quorlock.MAX_KEYS + 1)), max_attempts, wait)
+
 
 class BaseTransaction(ProcessBound):
-    """One attempt of a transaction. Once its body or loop iteration has ended, reads and `queue` raise InvalidArgumentError."""
+    """One attempt of a transaction. Once its body has ended, reads and `queue` raise InvalidArgumentError."""
 
     __slots__ = ("_native",)
 
@@ -82,22 +95,6 @@ class BaseTransaction(ProcessBound):
             ClosedError: The client is closed.
         """
         self._native.queue(*command)
-
-
-class BaseAttempts(ProcessBound):
-    """How to run a transaction. Each loop over it is one."""
-
-    __slots__ = ("_atomic", "_keys", "_max_attempts", "_wait")
-
-    def __init__(self, atomic: _quorlock.Atomic, keys: Keys, max_attempts: int | None, wait: Duration | None) -> None:
-        self._atomic = atomic
-        self._keys = keys if isinstance(keys, str) else tuple(islice(keys, _quorlock.MAX_KEYS + 1))
-        self._max_attempts = max_attempts
-        self._wait = wait
-        self._begin()  # refuses wrong arguments now
-
-    def _begin(self) -> _quorlock.Attempts:
-        return self._atomic.begin(self._keys, self._max_attempts, self._wait)
 
 
 def content(kind: str, items: Any) -> Any:

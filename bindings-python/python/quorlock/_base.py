@@ -320,11 +320,11 @@ class BaseLease(ProcessBound):
 
     As a context manager, it is released on exit. If the lease was lost, a block that succeeded raises LockLostError,
     and a block's own exception propagates with the loss attached as a note. If the servers are unreachable on exit, the
-    release continues in the background without an error. Entering a lease that was already released or exported logs a
-    warning, and the block runs without the lock.
+    release continues in the background without an error. Entering a lease that has ended raises LockLostError or
+    ClosedError.
 
-    A lease that is garbage-collected while held is not released, because the work may still be running. Renewal stops,
-    a warning is logged, and the lock expires with its TTL.
+    A lease that is garbage-collected while held is not released, because the work may still be running. A warning is
+    logged, and it is renewed until it is lost, its client is closed or the process ends.
     """
 
     __slots__ = ("__weakref__", "_block", "_native")
@@ -342,12 +342,6 @@ class BaseLease(ProcessBound):
         block.begin()
         self._block = block
         self._native.block = block.number
-
-    def _warn_of_unlocked_block(self) -> None:
-        """Raising an error instead would break a `with lease:` that serves only as a second clean-up."""
-        logging.getLogger("quorlock").warning(
-            "the lease on %r was already released or exported, so this block runs without the lock: acquire it again", self.name
-        )
 
     def _end_block(self) -> None:
         block, self._block = self._block, None

@@ -1,10 +1,13 @@
-"""The JSON codec of run-once jobs. Node's `codec: 'json'` stores the same format."""
+"""Converts the results of run-once jobs to what is stored, and back. Node.js stores the same forms."""
 
 import json
-from typing import Any
+from typing import Any, Literal, TypeAlias
 
 from ._errors import InvalidArgumentError, ResultNotStoredError, excerpt
 from ._quorlock import MAX_RESULT_BYTES
+
+Stored: TypeAlias = tuple[Literal["plain", "json", "not stored"], Any]
+"""A result as the native module passes it. The value of one that is not stored is the reason."""
 
 
 def check_codec(codec: object) -> None:
@@ -12,32 +15,35 @@ def check_codec(codec: object) -> None:
         raise InvalidArgumentError(f"codec = {excerpt(codec)}: must be 'json' or None")
 
 
-def to_json(value: Any) -> bytes:
-    # Python's escape for a lone surrogate is also JSON's.
-    return json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
-
-
-def encode(name: str, value: Any) -> bytes | ResultNotStoredError:
-    """Return `value` as JSON, or the error to raise once the job is recorded as done."""
+def encode(value: Any, is_json: bool) -> Stored:
+    if not is_json and (value is None or isinstance(value, bytes)):
+        return "plain", value
+    if not is_json and isinstance(value, str) and (text := _escape_surrogates(value)) == value:
+        return "plain", text
     try:
-        text = to_json(value)
-        if len(text) <= MAX_RESULT_BYTES:
-            return text
-        cause = f"its JSON has {len(text)} bytes, and the limit is {MAX_RESULT_BYTES}"
+        text = _escape_surrogates(json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":")))
     except (TypeError, ValueError, RecursionError) as error:
-        cause = str(error)
-    failure = ResultNotStoredError(f"job {excerpt(name)} ran, but its result cannot be stored: {cause}", name=name)
-    failure.result = value
-    return failure
+        return "not stored", _escape_surrogates(str(error))
+    if is_json and (size := len(text.encode())) > MAX_RESULT_BYTES:
+        return "not stored", f"its JSON has {size} bytes, and the limit is {MAX_RESULT_BYTES}"
+    return "json", text
 
 
-def decode(name: str, stored: bytes | None, is_json: bool) -> Any:
-    """Return a stored result. A worker without this codec stores a string as its bytes."""
-    if stored is None:
-        cause = "no result was stored: it was not JSON-serializable, exceeded 64 KiB, or came from a worker without this codec"
-    else:
-        try:
-            return json.loads(stored) if is_json else stored.decode()
-        except ValueError:
-            cause = "its stored result is neither JSON nor a string"
-    raise ResultNotStoredError(f"job {excerpt(name)} has already run, but {cause}; forget() lets it run again", name=name)
+def _escape_surrogates(text: str) -> str:
+    """UTF-8 has no lone surrogate. Python's escape for one is also JSON's."""
+    return text.encode(errors="backslashreplace").decode()
+
+
+def decode(name: str, stored: Stored, is_json: bool) -> Any:
+    kind, value = stored
+    problem = value
+    try:
+        if kind == "json":
+            return json.loads(value)
+        if kind == "plain" and (value is not None or not is_json):
+            return value.decode() if is_json and isinstance(value, bytes) else value
+        if kind == "plain":
+            problem = "no result was stored by a worker without this codec; forget() lets it run again"
+    except ValueError:
+        problem = "its stored result is neither JSON nor a string; forget() lets it run again"
+    raise ResultNotStoredError(f"job {excerpt(name)} has already run, but {problem}", name=name)

@@ -2,14 +2,13 @@
 
 import contextlib
 import functools
-import logging
 import os
 import sys
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
-from ._blocks import block_leases
+from ._blocks import block_leases, enter_block
 from ._errors import InvalidArgumentError, excerpt
 from ._hosts._threads import this_thread
 from ._interpreter import THREADS_INHERIT, inherited
@@ -36,30 +35,18 @@ wraps = functools.wraps
 
 # The lease of the innermost decorated function or job. As in `block_leases`, the entry has the thread that made it.
 _of_function: "ContextVar[tuple[EitherLease, object] | None]" = ContextVar("quorlock lease", default=None)
-# In a forked child, until it has been warned: the parent's entry of `_of_function`, and its entries of `block_leases`.
-_at_fork: list[tuple[object, tuple[object, ...]]] = []
 
 
 def _forked() -> None:
-    _at_fork[:] = [(_of_function.get(), block_leases.get())]
+    """A pool's worker never leaves the function under which it was forked. That lease becomes a block's, so the child's own blocks hide it."""
+    if (made := _of_function.get()) is not None:
+        _of_function.set(None)
+        enter_block(made[0])
 
 
 # This needs the context of the thread that has forked, so `_forks.check` could be too late.
 if sys.platform != "win32":
     os.register_at_fork(after_in_child=_forked)
-
-
-def _warn_in_own_block(made: object, of_parent: "EitherLease") -> None:
-    """Warn once if `made` is the parent's function, and this child is in a block of its own. A pool's worker never leaves that function."""
-    for function, blocks in _at_fork[:]:
-        own = [entry[0]() for entry in block_leases.get() if not any(entry is other for other in blocks)]
-        if made is function and any(lease is not None and lease._block is not None for lease in own):
-            _at_fork.clear()
-            logging.getLogger("quorlock").warning(
-                "current_lease() returns the lease on %r of the function under which this process was forked, not that of this block: "
-                "use `with … as lease` to get the block's fencing token",
-                of_parent.name,
-            )
 
 
 def current_lease() -> "EitherLease":
@@ -69,7 +56,7 @@ def current_lease() -> "EitherLease":
     the result, so the function never writes with the token of another lock. Use `with … as lease` there.
 
     Child tasks and `asyncio.to_thread` calls inherit the current lease. New threads do not, even on free-threaded Python.
-    A process that is forked inside a decorated function keeps that function's lease, and logs a warning if it asks in a block of its own.
+    In a forked child, a block of its own takes precedence over the function under which it was forked.
 
     Raises:
         LookupError: The caller is not inside any of them.
@@ -81,7 +68,6 @@ def current_lease() -> "EitherLease":
     of_function = None if made is None or (made[1] != thread and made is start.get(_of_function)) else made[0]
     # A task that a decorated function started may outlive it, and enter blocks of its own.
     if of_function is not None and of_function._block is not None:
-        _warn_in_own_block(made, of_function)
         return of_function
     for entry in reversed(block_leases.get()):
         if entry[1] != thread and any(entry is other for other in start.get(block_leases, ())):

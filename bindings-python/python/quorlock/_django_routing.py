@@ -1,12 +1,9 @@
 """Keeps Django's reads on the database that has claimed. A replica may lag behind the previous holder's commit."""
 
-import functools
-import logging
-from collections.abc import Callable
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-_logger = logging.getLogger("quorlock")
+from ._errors import InvalidArgumentError
 
 
 class _ClaimMarker:
@@ -23,9 +20,7 @@ _UNTIL_AUTOCOMMIT = _ClaimMarker()
 
 
 class FencedRouter:
-    """A database router that keeps the reads of a fenced transaction away from replicas. List it first:
-
-        DATABASE_ROUTERS = ["quorlock.django.FencedRouter", "shop.routers.ReplicaRouter"]
+    """A database router that keeps the reads of a fenced transaction away from replicas. A claim puts it before your routers.
 
     From a claim until the end of its transaction, every model that is written to that database is also read from it. All other
     decisions are left to your routers.
@@ -39,27 +34,31 @@ class FencedRouter:
         if not fenced:
             return None
         alias: str = router.db_for_write(model, **hints)
-        return alias if alias in fenced else None
+        if alias not in fenced:
+            return None
+        others = [each for each in router.routers if not isinstance(each, FencedRouter)]
+        # Django's fallback for writes says nothing about a model that is only read, such as one of another system's database.
+        if not _choice(others, "db_for_write", model, hints) and (read := _choice(others, "db_for_read", model, hints)) not in (None, alias):
+            raise InvalidArgumentError(
+                f"a router reads {model.__name__} from {read!r}, which may be a replica, and none says where it is written: "
+                "add db_for_write to that router"
+            )
+        return alias
+
+
+def _choice(routers: list[Any], method: str, model: type, hints: dict[str, object]) -> str | None:
+    return next(filter(None, (getattr(each, method)(model, **hints) for each in routers if hasattr(each, method))), None)
 
 
 def route_reads(connection: Any) -> None:
-    """Tell the router about a claim, or warn if it is needed and missing."""
+    """If the project has routers, put ours first, and tell it about a claim."""
     from django.db import connections, router  # type: ignore[import-untyped,unused-ignore]
 
-    if router.routers and not isinstance(router.routers[0], FencedRouter):
-        _warn_once()
-    if any(isinstance(each, FencedRouter) for each in router.routers):
-        marker = _ClaimMarker() if connection.in_atomic_block else _UNTIL_AUTOCOMMIT
-        _claims.setdefault(connections[connection.alias], WeakSet()).add(marker)
-        if connection.in_atomic_block:
-            connection.on_commit(marker)
-
-
-def _warn() -> None:
-    _logger.warning(
-        "a database router may send the reads of a fenced transaction to a replica, which loses updates: "
-        'put "quorlock.django.FencedRouter" first in DATABASE_ROUTERS'
-    )
-
-
-_warn_once: Callable[[], None] = functools.cache(_warn)
+    if not (routers := router.routers):
+        return
+    if not isinstance(routers[0], FencedRouter):
+        router.routers = [FencedRouter(), *routers]
+    marker = _ClaimMarker() if connection.in_atomic_block else _UNTIL_AUTOCOMMIT
+    _claims.setdefault(connections[connection.alias], WeakSet()).add(marker)
+    if connection.in_atomic_block:
+        connection.on_commit(marker)

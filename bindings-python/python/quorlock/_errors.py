@@ -26,7 +26,9 @@ class QuorlockError(Exception):
     commands of a transaction ran. An unknown write can still arrive later, so a read does not prove that a retry is safe.
     """
     transaction_outcome: Literal["committed", "rolled back", "unknown"] | None = None
-    """What became of the fenced transaction that this error has left, or else of the lease's latest one."""
+    """What became of the fenced transaction that this error has left, or else of the lease's latest one. It is
+    `unknown` for a lease without one, if another has run in this process since its grant.
+    """
 
     def __init__(
         self,
@@ -109,10 +111,10 @@ class InvalidArgumentError(QuorlockError, ValueError):
 
 
 class ResultNotStoredError(InvalidArgumentError):
-    """A job with `codec="json"` has run, but its result could not be stored. The job does not run again."""
+    """A job has run, but its result could not be stored. The job does not run again."""
 
     result: Any = None
-    """The job's return value, for the caller that ran it. None for all other callers."""
+    """The job's return value, for the caller that ran it with `codec="json"`. None for all other callers."""
 
 
 class ClosedError(QuorlockError):

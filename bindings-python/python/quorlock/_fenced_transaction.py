@@ -179,7 +179,9 @@ def fenced_transaction(
         ConflictError: A transaction that was already open has an outdated snapshot. Retry that transaction.
         ServerRefusedError: The table is missing. See `create_fence_table`.
         InvalidArgumentError: The lease is shared or has a TTL above 24 h, `db` is in a transaction or cannot begin one, or an
-            argument is invalid. It is also raised after a block in which the transaction ended. What was committed stays committed.
+            argument is invalid. A session is invalid if it has changes, or has loaded a versioned object or, if it is async, a
+            collection. So is a connection whose session has loaded any object.
+            It is also raised after a block in which the transaction ended. What was committed stays committed.
     """
     return FencedTransaction(db, lease, wait, idle_timeout, release_after_claim)
 

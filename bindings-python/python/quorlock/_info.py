@@ -146,7 +146,7 @@ class Stats(NamedTuple):
     released: int
     """Leases that were released."""
     abandoned: int
-    """Leases that were garbage-collected without a release."""
+    """Leases without renewal that were garbage-collected without a release. Renewed ones stay in `holding`."""
     lost: dict[str, int]
     """Lost leases by reason (`expired`, `taken`, `max_hold` and `closed`)."""
     wait: Histogram

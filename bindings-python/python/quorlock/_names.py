@@ -2,10 +2,9 @@
 
 import inspect
 import re
-import warnings
 from collections.abc import Callable, Mapping
 from inspect import Parameter
-from typing import Any, Concatenate, TypeAlias
+from typing import Any, Concatenate, NoReturn, TypeAlias
 
 from ._errors import InvalidArgumentError, excerpt
 
@@ -29,10 +28,12 @@ _VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 def namer(name: Name, function: Callable[..., Any]) -> Namer:
     """Return a function that takes a call's positional and keyword arguments, and returns the lock's name."""
     if not callable(name):
-        warn_of_template(name, function, stacklevel=4)
+        _check_no_template(name, function)
         return lambda args, kwargs: name
     build: Callable[..., str] = name
     wanted, offered = _signature(build), _signature(function)
+    if wanted is not None and not wanted.parameters:
+        return lambda args, kwargs: build()
     if wanted is None or offered is None:
         return lambda args, kwargs: build(*args, **kwargs)
     named = [each for each in wanted.parameters.values() if each.kind not in _VARIADIC]
@@ -59,30 +60,27 @@ def namer(name: Name, function: Callable[..., Any]) -> Namer:
     return name_of
 
 
-def warn_of_template(name: object, function: Callable[..., Any], stacklevel: int) -> None:
-    """Warn if braces in `name`, which are a Redis hash tag, look like a placeholder for a parameter of `function`."""
+def _check_no_template(name: object, function: Callable[..., Any]) -> None:
+    """Refuse braces in `name` that look like a placeholder for a parameter of `function`. They would be a Redis hash tag."""
     signature = _signature(function)
     if not isinstance(name, str) or signature is None:
         return
     if used := [word for word in dict.fromkeys(_PLACEHOLDER.findall(name)) if word in signature.parameters]:
-        advice = f"for one lock per value, pass lambda {', '.join(used)}: f{name!r}"
-        message = f"the name {name!r} is not a template, so all calls share one lock; {advice}"
-        warnings.warn(message, stacklevel=stacklevel)
+        _refuse(name, "is not a template, so all calls would share it", used, name)
 
 
-def warn_of_fixed_job_name(name: str, function: Callable[..., Any], stacklevel: int) -> None:
-    """Warn if the calls of a scheduled function are likely to differ in their arguments, because only one of them runs in each tick."""
-    signature = _signature(function)
-    if signature is None:
-        return
-    parameters = signature.parameters.values()
-    in_name = [each.name for each in parameters if each.name in _PLACEHOLDER.findall(name)]
-    required = [each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC and each.name not in ("self", "cls")]
-    if used := in_name or required:
-        template = name if in_name else "/".join([name, *(f"{{{each}}}" for each in used)])
-        problem = "is not a template" if in_name else "does not depend on the arguments"
-        advice = f"for one job per value, pass lambda {', '.join(used)}: f{template!r} to scheduled(), or for one job in all, lambda: {name!r}"
-        warnings.warn(f"the name {name!r} {problem}, so only the first call of each tick runs; {advice}", stacklevel=stacklevel)
+def check_job_name(name: str, function: Callable[..., Any]) -> None:
+    """Refuse a fixed name for a job whose calls may differ in their arguments, because only the first of them would run."""
+    _check_no_template(name, function)
+    parameters = signature.parameters.values() if (signature := _signature(function)) else ()
+    if used := [each.name for each in parameters if each.default is each.empty and each.kind not in _VARIADIC and each.name not in ("self", "cls")]:
+        template = "/".join([name.replace("{", "{{").replace("}", "}}"), *(f"{{{each}}}" for each in used)])
+        _refuse(name, "does not depend on the arguments, so only the first call would run", used, template)
+
+
+def _refuse(name: str, problem: str, parameters: list[str], template: str) -> NoReturn:
+    advice = f"for one name per value, pass lambda {', '.join(parameters)}: f{excerpt(template)}, or for one in all, lambda: {excerpt(name)}"
+    raise InvalidArgumentError(f"name = {excerpt(name)}: {problem}; {advice}")
 
 
 def _signature(function: Callable[..., Any]) -> inspect.Signature | None:

@@ -17,7 +17,7 @@ from ._errors import InvalidArgumentError, QuorlockError, excerpt
 from ._hosts._threads import this_thread
 from ._interpreter import THREADS_INHERIT, inherited
 from ._job_record import JobRecord, RecordRow, job_record, to_datetime
-from ._names import warn_of_fixed_job_name
+from ._names import check_job_name
 
 if TYPE_CHECKING:
     from ._decorators import EitherLease
@@ -201,7 +201,7 @@ class BaseScheduledJob(Named[_quorlock.ScheduledJob]):
 
     def _check_decorated(self, function: Callable[..., Any], *, asynchronous: bool) -> None:
         check_decorated(function, asynchronous=asynchronous)
-        warn_of_fixed_job_name(self.name, function, stacklevel=4)
+        check_job_name(self.name, function)
 
 
 def current_run() -> JobRun:

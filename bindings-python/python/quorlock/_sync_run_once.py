@@ -5,10 +5,10 @@ from typing import Any, ParamSpec, cast
 
 from . import _events, _quorlock
 from ._blocks import _blocked_loop
-from ._body import as_body, check_body, check_decorated, has_run
+from ._body import as_body, check_body, check_decorated
 from ._decorators import under, wraps
 from ._errors import LockBusyError
-from ._names import Namer, warn_of_template
+from ._names import Namer, check_job_name
 from ._run_once import BaseRunOnce, JobFunction, JobOutcome, JobResult
 from ._sync_lock import Lease
 
@@ -35,7 +35,7 @@ class RunOnce(BaseRunOnce):
         Raises:
             LockBusyError: When `wait` expired, the job was running elsewhere or waiting for `retry_after`.
             LockLostError: The lease ended before completion was recorded. The job may run again.
-            ResultNotStoredError: With `codec="json"`, the job has run but its result could not be stored.
+            ResultNotStoredError: The job has run, but its result could not be stored.
             ServerRefusedError: The job has used up `max_attempts`, or the server rejected the request.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             InvalidArgumentError: `body` is async or a generator, so calling it would not run it.
@@ -55,7 +55,7 @@ class RunOnce(BaseRunOnce):
             return JobOutcome("kept", self._decode(begun))
         with Lease(begun) as lease:
             with under(lease):
-                given, value, failure = self._encode(has_run(body(lease), body))
+                given, value, failure = self._encode(body(lease), body)
             self._native.finish(begun, *given).wait()
         if failure is not None:
             raise failure
@@ -65,7 +65,7 @@ class RunOnce(BaseRunOnce):
         """Return the job's cached result, or None if it has not run or the result has expired.
 
         Raises:
-            ResultNotStoredError: With `codec="json"`, the job has run but its result could not be stored.
+            ResultNotStoredError: The job has run, but its result could not be stored.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
@@ -84,9 +84,14 @@ class RunOnce(BaseRunOnce):
         self._native.forget().wait()
 
     def __call__(self, function: Callable[P, Any]) -> JobFunction[P]:
-        """Decorate a function so that each call goes through this job's `run`."""
-        warn_of_template(self.name, function, stacklevel=3)
-        return once(function, lambda args, kwargs: self.name, lambda _: self)
+        """Decorate a function so that each call goes through this job's `run`.
+
+        Raises:
+            InvalidArgumentError: The function requires an argument, so all calls would share one result. Pass a function as the name.
+        """
+        decorated = once(function, lambda args, kwargs: self.name, lambda _: self)
+        check_job_name(self.name, function)
+        return decorated
 
 
 def once(function: Callable[P, Any], name_of: Namer, job: Callable[[str], RunOnce]) -> JobFunction[P]:

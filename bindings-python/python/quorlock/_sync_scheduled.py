@@ -5,7 +5,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _events, _quorlock
 from ._blocks import _blocked_loop
-from ._body import as_body, check_body, check_decorated, has_run
+from ._body import as_body, check_body, check_decorated, check_job_result
 from ._decorators import wraps
 from ._job_record import JobRecord, job_record
 from ._names import NameFunction, namer
@@ -69,13 +69,16 @@ class ScheduledJob(BaseScheduledJob):
             run = JobRun(begun, lease)
             try:
                 with running(run):
-                    value = has_run(body(run), body)
+                    value = body(run)
+                unfinished = check_job_result(value, body)
             except BaseException as error:
                 if lease.held:
                     with logging_failure_to_record(self.name):
                         record_exception(begun, error).wait()
                 raise
             begun.succeed().wait()
+        if unfinished is not None:
+            raise unfinished
         return TickOutcome(True, value, run.tick, None, None)
 
     def record(self) -> JobRecord:

@@ -1,4 +1,4 @@
-"""What a Django project needs for fenced transactions: a migration operation, and a router if it reads from replicas."""
+"""What a Django project needs for fenced transactions: a migration operation, and the router that a claim installs."""
 
 from typing import Any
 
