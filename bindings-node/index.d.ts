@@ -113,20 +113,7 @@ export interface LockOptions extends TryLockOptions {
 }
 
 /** Options of {@link Client.withLock}. */
-export interface WithLockOptions extends LockOptions {
-  /**
-   * Whether code that `body` starts can enter the same lock again, with the same fencing token and no network call. Both calls must
-   * set it and use the same client, and the outer call's `ttl`, `renew`, `maxHold` and `label` apply. Default: false.
-   *
-   * Concurrent nested calls take turns, within their `wait`. The lock is released when the last body ends, and a loss aborts the
-   * `signal` of every level. A nested call can enter part of a multi-lock, or the read side of a write lock. Asking for more than
-   * the chain holds rejects immediately with QUORLOCK_BUSY. Semaphores reject this option with QUORLOCK_INVALID.
-   *
-   * @deprecated Pass the outer lease as {@link TryLockOptions.within}. A shared queue can pass the async context to an unrelated
-   * request, which then enters the lock too.
-   */
-  reentrant?: boolean | null | undefined
-}
+export interface WithLockOptions extends LockOptions {}
 
 /** Options of a call that waits. */
 export interface WaitOptions {
@@ -389,9 +376,8 @@ export class Client implements AsyncDisposable {
    * Shuts the client down gracefully.
    *
    * Waiting and new acquires reject with QUORLOCK_CLOSED, unless they pass a held lease as `within`. Holders have up to `drain` to
-   * release their leases. Leases that are still held after that are reported as lost, and are no longer renewed. If a lease's
-   * function or `await using` block is still running, its lock stays taken until that ends or the TTL expires. The other locks are
-   * released.
+   * release their leases. Leases that are still held after that are reported as lost, and are no longer renewed. Their work
+   * may still be running, so this frees no lock. Each stays taken until it is released, the process exits or its TTL expires.
    */
   close(options?: CloseOptions): Promise<void>
 
@@ -487,7 +473,7 @@ export interface Stats {
   cancelled: number
   /** Leases that were released. */
   released: number
-  /** Leases that were garbage-collected without a release. */
+  /** Leases without renewal that were garbage-collected without a release. Renewed ones stay in `holding`. */
   abandoned: number
   /** Leases that were lost, by reason. */
   lost: Record<LostReason, number>
@@ -523,8 +509,8 @@ export type LostReason = 'expired' | 'taken' | 'max_hold' | 'closed'
 /**
  * A held lock, valid until it is released or lost. Get one from {@link Client.acquire} or {@link Client.withLock}.
  *
- * A lease that is garbage-collected while held is no longer renewed, and its lock expires with the TTL. That never happens while its
- * function or `await using` block is running.
+ * A lease that is garbage-collected while held is not released, because its work may still be running. A warning is logged, and it is
+ * renewed until it is lost, its client is closed, or its process or worker thread ends.
  */
 export class Lease implements AsyncDisposable {
   private constructor()
@@ -554,8 +540,8 @@ export class Lease implements AsyncDisposable {
    * Aborts with a QuorlockError when the lease is lost, but never after a release. If the lease is already lost, it is already
    * aborted.
    *
-   * A blocked event loop delays the abort, whereas `remaining` and `ensureHeld()` are always current. The signal does not keep
-   * the lease alive, and aborts if the lease is garbage-collected.
+   * A blocked event loop delays the abort, whereas `remaining` and `ensureHeld()` are always current. The signal also aborts
+   * if a lease without renewal is garbage-collected.
    */
   readonly signal: AbortSignal
 
@@ -609,9 +595,8 @@ export class Lease implements AsyncDisposable {
   toJSON(): Pick<Lease, 'name' | 'fence' | 'held' | 'remaining' | 'lostReason'>
 
   /**
-   * Releases the lease at the end of an `await using` scope. It never rejects.
-   *
-   * A scope that begins with a released or exported lease does not hold the lock, and causes a warning.
+   * Releases the lease at the end of an `await using` scope. It rejects with QUORLOCK_LOST if the lease was lost, unless an error
+   * has reported that, or `signal` was read. A scope cannot begin with a lease that has ended, so clean up with `release()` instead.
    */
   [Symbol.asyncDispose](): Promise<void>
 }
@@ -770,7 +755,7 @@ export interface RunOnceOptions {
 /** Options of a job whose result is cached as JSON. */
 export interface JsonRunOnceOptions extends RunOnceOptions {
   /**
-   * Caches every result as JSON, so a string comes back as a string. Python's `codec="json"` uses the same format.
+   * Caches every result as JSON. Python's `codec="json"` uses the same format.
    *
    * If a result cannot be stored, the job still counts as done, and every caller gets QUORLOCK_INVALID with a `result` property.
    * That applies to a bigint, NaN, Map, Set, bytes, a cycle, and anything over 64 KiB.
@@ -782,12 +767,12 @@ export interface JsonRunOnceOptions extends RunOnceOptions {
 export type JobBody<T = Bytes | null | void> = (lease: Lease) => T | PromiseLike<T>
 
 /**
- * The type that callers receive for a job's result: null for no result, and otherwise parsed JSON. Without a codec, a string or
- * bytes come back as a Buffer.
+ * The type that callers receive for a job's result: null for no result, and otherwise parsed JSON. Without a codec, bytes come back
+ * as a Buffer.
  */
 export type JobResult<T, Codec extends 'json' | undefined = undefined> = T extends null | undefined | void
   ? null
-  : T extends (Codec extends 'json' ? never : Bytes)
+  : T extends (Codec extends 'json' ? never : Exclude<Bytes, string>)
     ? Buffer
     : Parsed<T>
 
@@ -818,14 +803,13 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
    *
    * The job is done when `body` returns, whatever the value. An error from `body` propagates and counts as a failed attempt.
    *
-   * Without {@link JsonRunOnceOptions.codec}, strings and bytes are cached as bytes, and other values as JSON. A result that is not
-   * JSON-serializable (a bigint, function or cycle) or exceeds 64 KiB is then not cached, and causes a warning. Only the caller that
-   * ran the job receives it, and the others get null.
-   * A Map, a Set or a nested promise is cached as `{}`, and causes a warning too.
+   * Without {@link JsonRunOnceOptions.codec}, strings and bytes are cached as they are, and other values as JSON. If a result is
+   * not JSON-serializable (a bigint, NaN, Map, Set, nested promise or cycle) or exceeds 64 KiB, the caller that ran the job receives
+   * it, and later callers get an error.
    * @returns The job's result, whether it ran now or earlier. Null if it had none or was skipped.
    * @throws {QuorlockError} QUORLOCK_BUSY if, when `wait` expires, the job is running elsewhere or waiting for `retryAfter`.
    * @throws {QuorlockError} QUORLOCK_LOST if the lease ended before completion was recorded. The job may run again.
-   * @throws {QuorlockError} QUORLOCK_INVALID if, with `codec: 'json'`, the job has run but its result could not be stored.
+   * @throws {QuorlockError} QUORLOCK_INVALID if the job has run, but its result could not be stored.
    * @throws {QuorlockError} QUORLOCK_REFUSED if the job has used up `maxAttempts`, and the other errors of
    * {@link Client.acquire}.
    */
@@ -836,10 +820,10 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
 
   /**
    * Returns the cached result: null if the job had none, or undefined if it has not run. Specify its type as `T`.
-   * @throws {QuorlockError} QUORLOCK_INVALID if, with `codec: 'json'`, the job has run but its result could not be stored.
+   * @throws {QuorlockError} QUORLOCK_INVALID if the job has run, but its result could not be stored.
    * @throws {QuorlockError} QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
    */
-  result<T = Codec extends 'json' ? unknown : Buffer>(): Promise<T | null | undefined>
+  result<T = Codec extends 'json' ? unknown : Buffer | string>(): Promise<T | null | undefined>
 
   /**
    * Clears the job's result and attempt count, so that it runs again. A run in progress continues.
@@ -858,7 +842,10 @@ export interface ScheduledJobOptions {
   every?: number | null | undefined
   /** The ticks as a cron expression: five fields, six with the second first, or a name such as `@daily` or `@every 1h`. */
   cron?: string | null | undefined
-  /** The time zone of `cron`, by its IANA name, such as `Europe/Berlin`. Use that of your scheduler. Default: the machine's. */
+  /**
+   * The time zone of `cron`, by its IANA name, such as `Europe/Berlin`. Use that of your scheduler. It is required unless the ticks are
+   * the same in every zone, such as every minute.
+   */
   tz?: string | null | undefined
   /** What a call does while another tick is running: `skip` its own tick, or `wait` for that run to end. Default: `skip`. */
   overlap?: 'skip' | 'wait' | undefined
@@ -1263,7 +1250,7 @@ export interface RateOptions {
   batch?: number | null | undefined
   /**
    * Whether to allow at most `limit` tokens in any window of length `per`. They can still be taken all together. It cannot be
-   * combined with `burst` or `batch`, and is counted separately from the non-strict limit of the same name. Default: false.
+   * combined with `burst`, `batch` or a quorum, and is counted separately from the non-strict limit of the same name. Default: false.
    */
   strict?: boolean | null | undefined
 }
@@ -1398,7 +1385,10 @@ export class QuorlockError extends Error {
   readonly elapsed: number
   /** Whether a failed write took effect. An `unknown` one can still arrive later, so a read does not prove that a retry is safe. */
   readonly outcome: 'not applied' | 'unknown' | 'partly applied' | undefined
-  /** What became of the fenced transaction that failed with this error, or else of the lease's latest one. */
+  /**
+   * What became of the fenced transaction that failed with this error, or else of the lease's latest one. It is
+   * `unknown` for a lease without one, if another has run in this process since its grant.
+   */
   readonly transactionOutcome: 'committed' | 'rolled back' | 'unknown' | undefined
   /** For QUORLOCK_STALE, the larger token that the protected resource has seen. */
   readonly currentFence: number | undefined

@@ -57,7 +57,7 @@ class Atomic {
         const tx = new Transaction(transaction, await run(this, (number) => transaction.attempt(number)))
         let result
         try {
-          result = hasRun(await body(tx), body)
+          result = hasRun(await body(tx))
         } catch (error) {
           // It may come from reads of a state that never existed.
           if (await run(this, (number) => transaction.mustRetry(number)).catch(() => false)) continue

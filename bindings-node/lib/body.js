@@ -1,11 +1,9 @@
 'use strict'
 // What is run under a lease.
-const { markInUse } = require('./lease.js')
 const { inside } = require('./nesting.js')
 
 // Runs `body`, then releases the lease, which `claim` has given. Gives how the body has ended, and the loss, if the lease was over before.
 async function outcome(lease, claim, body) {
-  markInUse(lease)
   const [ended] = await Promise.allSettled([inside(lease, claim, () => body(lease))])
   return { ...ended, loss: await lossOf(lease) }
 }

@@ -95,8 +95,9 @@ function start(begin, number) {
 }
 
 // Calls `begin(number)`, which starts a native call, and waits for its result. An aborted `signal` ends the attempt.
-async function run(owner, begin, signal) {
+async function run(owner, begin, signal, acquires = false) {
   if (signal?.aborted) throw new AbortError(signal)
+  const isIdentified = drains > 0
   try {
     return await new Promise((resolve, reject) => {
       const number = ++last
@@ -112,6 +113,8 @@ async function run(owner, begin, signal) {
       onAbort(signal, call.onAbort)
     })
   } catch (failure) {
+    // Only a drain makes a call show that it is a holder's, so one that began before it must ask again.
+    if (acquires && !isIdentified && drains > 0 && failure.code === 'QUORLOCK_CLOSED' && isUnder()) return await run(owner, begin, signal)
     // Made here and not where the failure arrived, so that its stack shows who called.
     throw failure.code === 'ABORT_ERR' ? new AbortError(signal) : QuorlockError.from(failure)
   }
@@ -119,12 +122,11 @@ async function run(owner, begin, signal) {
 
 // Where telemetry comes in: `around(name, begin)` gives the promise that `begin()` does.
 // `ending(lease, begin)` does the same for a call that may end a native lease.
-// `reentered(outer, inner)` reports a new level of a reentrant lease.
-const observer = { around: undefined, ending: undefined, reentered: undefined }
+const observer = { around: undefined, ending: undefined }
 
 // As `run`, for a call that waits for a lease.
 function take(owner, begin, signal) {
-  return observer.around ? observer.around(owner.name, () => run(owner, begin, signal)) : run(owner, begin, signal)
+  return observer.around ? observer.around(owner.name, () => run(owner, begin, signal, true)) : run(owner, begin, signal, true)
 }
 
 // As `run`, for a call that may end the native `lease`.

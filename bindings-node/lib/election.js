@@ -2,10 +2,10 @@
 const { outcome } = require('./body.js')
 const { run, take } = require('./calls.js')
 const { lockOf } = require('./holder.js')
-const { Lease, nativeOf } = require('./lease.js')
+const { Lease, outerOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
-const { warnIfUnfinished } = require('./unfinished.js')
+const { checkFinished } = require('./unfinished.js')
 
 // Who holds its lease leads. Documented in ../index.d.ts.
 class Election {
@@ -23,7 +23,7 @@ class Election {
 
   async campaign(options) {
     const { signal, within } = checkOptions(options, types.begin)
-    const outer = nativeOf(within)
+    const outer = outerOf(within)
     tellOfOwn(this.#claim)
     return new Lease(await take(this, (number) => this.#native.campaign(number, signal !== undefined, outer), signal), this.name)
   }
@@ -31,14 +31,14 @@ class Election {
   async run(body, options) {
     check('body', body, is.body)
     const { signal, within } = checkOptions(options, types.begin)
-    const outer = nativeOf(within)
+    const outer = outerOf(within)
     tellOfOwn(this.#claim, Infinity)
     for (;;) {
       const lease = await take(this, (number) => this.#native.nextTerm(number, signal !== undefined, outer), signal)
       const { status, value, reason, loss } = await outcome(new Lease(lease, this.name), this.#claim, body)
       // After a loss all is void but a fault of the body's own, which must not vanish.
       if (status === 'rejected' && (loss === undefined || !tellsOfLoss(reason))) throw reason
-      if (loss === undefined) return warnIfUnfinished(value, body)
+      if (loss === undefined) return checkFinished(value)
     }
   }
 

@@ -128,7 +128,12 @@ function adaptExecutor(executor) {
 async function claimFence(db, lease, options) {
   const connection = typeof db?.dialect === 'string' && typeof db.query === 'function' ? adaptExecutor(db) : adapt(unguarded(db))
   if ('connect' in connection) throw invalidDb(db, "is a pool: pass the transaction's own connection")
-  await prepareClaim(connection, lease, options)(connection)
+  try {
+    await prepareClaim(connection, lease, options)(connection)
+  } catch (error) {
+    require('./lease.js').noteError(lease, error)
+    throw error
+  }
 }
 
 /** @type {(db: unknown) => Promise<void>} */

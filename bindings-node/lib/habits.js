@@ -22,7 +22,7 @@ const options = new Map(
     host: USE_URL,
     port: USE_URL,
     db: USE_URL,
-    reentrant: 'pass the outer lease as `within`; only withLock() and withLockAll() accept `reentrant`',
+    reentrant: 'pass the outer lease as `within`',
     within: 'pass it to the call that acquires, such as withLock(), campaign() or run()',
   }),
 )

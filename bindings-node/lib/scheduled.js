@@ -5,10 +5,10 @@ const native = require('./native.js')
 const { under } = require('./body.js')
 const { run, take } = require('./calls.js')
 const { invalid, orThrow } = require('./error.js')
-const { Lease, nativeOf } = require('./lease.js')
+const { Lease, outerOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
-const { hasRun } = require('./unfinished.js')
+const { checkJobResult } = require('./unfinished.js')
 
 /** @import { JobRecord, RunRecord, ScheduledJobOptions, TickOptions } from '../index.js' */
 /** @import { Claim } from './nesting.js' */
@@ -56,7 +56,7 @@ class ScheduledJob {
     // A Date would pass for an object without options, and the clock would select the tick.
     if (isDate(options)) throw invalid('options', options, 'is a Date; pass it as { at: date }')
     const { again, at, signal, within } = checkOptions(options, tickOptions)
-    const outer = nativeOf(within)
+    const outer = outerOf(within)
     const call = orThrow(this.#native.prepare(isDate(at) ? at.getTime() : at, again === true))
     tellOfOwn(this.#claim)
     const begun = await take(this, (/** @type {number} */ number) => call.begin(number, signal !== undefined, outer), signal)
@@ -69,15 +69,17 @@ class ScheduledJob {
     const finish = (errorType) => run(this, (/** @type {number} */ number) => call.finish(number, begun, errorType))
     const value = await under(new Lease(begun, this.name), this.#claim, async (/** @type {Lease} */ lease) => {
       const jobRun = { tick: new Date(tick), lastTick: lastTick === null ? null : new Date(lastTick), attempt, fence: lease.fence, lease }
-      let returned
+      let returned, unfinished
       try {
-        returned = hasRun(await body(jobRun), body)
+        returned = await body(jobRun)
+        unfinished = checkJobResult(returned)
       } catch (error) {
         // The body's error takes precedence. If it cannot be recorded, the record shows the run as lost.
         await finish(typeName(error)).catch(() => {})
         throw error
       }
       await finish()
+      if (unfinished) throw unfinished
       return returned
     })
     return { ran: true, tick: new Date(tick), value }

@@ -39,7 +39,7 @@ class Block {
    */
   async run(db, body) {
     try {
-      const result = hasRun(await runGuarded(db, body, () => new QuorlockError(this.checks.ended())), body)
+      const result = hasRun(await runGuarded(db, body, () => new QuorlockError(this.checks.ended())))
       const isSame = await this.#confirms(db, [this.checks.beforeCommit()]).catch((error) => Promise.reject(this.#explain(error) ?? error))
       if (!isSame) throw new QuorlockError(this.checks.ended())
       this.#isCommitting = true
@@ -93,6 +93,7 @@ class Block {
     const isCommitError = this.#isCommitting && !(error instanceof QuorlockError)
     const value = isCommitError ? this.checks.outcomeOfFailedCommit(describeError(error, this.#dialect).code) : this.#outcome
     this.report(value)
+    require('./lease.js').noteError(this.#lease, error)
     if (typeof error === 'object' && error !== null) Reflect.defineProperty(error, 'transactionOutcome', { value, writable: true, configurable: true })
   }
 }

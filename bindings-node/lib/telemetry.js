@@ -19,8 +19,7 @@ const optionTypes = {
 
 /**
  * The span of a lease. The call that ends the lease or the core's event ends it, whichever comes first.
- * `levels` counts the leases of a reentrant lock that have not been released.
- * @typedef {{ span: Span, name: string, began: number, levels: number, isRecorded: boolean }} Hold
+ * @typedef {{ span: Span, name: string, began: number, isRecorded: boolean }} Hold
  */
 
 /** Returns the outcome of an acquire that has not failed. A skipped tick counts like the same case of a run-once job. @param {any} answer */
@@ -72,23 +71,9 @@ class Telemetry {
   /** @param {string} name @param {number} fence @param {string} id */
   #holding(name, fence, id) {
     const span = this.tracer.startSpan('quorlock.hold', { attributes: { 'quorlock.name': name, 'quorlock.fence': fence } })
-    const hold = { span, name, began: performance.now(), levels: 1, isRecorded: false }
+    const hold = { span, name, began: performance.now(), isRecorded: false }
     this.#open.set(id, hold)
     return hold
-  }
-
-  /** @param {object} outer @param {object} inner */
-  reentered = (outer, inner) => {
-    const hold = this.#holds.get(outer)
-    if (!hold) return
-    hold.levels++
-    this.#holds.set(inner, hold)
-  }
-
-  /** Removes a released level, and returns whether others still hold the lock. @param {Hold} hold @param {object} lease */
-  #leave(hold, lease) {
-    if (this.#holds.delete(lease)) hold.levels--
-    return hold.levels > 0
   }
 
   /** @param {any} lease a native lease @param {() => Promise<any>} begin */
@@ -97,9 +82,7 @@ class Telemetry {
     try {
       return await begin()
     } finally {
-      if (hold && !lease.held && (lease.lostReason || !this.#leave(hold, lease))) {
-        this.#record(hold.name, hold, lease.lostReason ?? 'released', now - hold.began)
-      }
+      if (hold && !lease.held) this.#record(hold.name, hold, lease.lostReason ?? 'released', now - hold.began)
     }
   }
 
@@ -182,14 +165,14 @@ function instrument(options) {
   uninstrument()
   const meter = meterProvider.getMeter('quorlock', native.VERSION)
   const tracer = tracerProvider.getTracer('quorlock', native.VERSION)
-  const { around, ending, reentered, hear } = new Telemetry(meter, tracer, (name) => labelsOf(names, name))
-  Object.assign(observer, { around, ending, reentered })
+  const { around, ending, hear } = new Telemetry(meter, tracer, (name) => labelsOf(names, name))
+  Object.assign(observer, { around, ending })
   diagnostics.subscribe('quorlock:debug', hear)
   undo.push(observeStats(meter), observeRateLimits(meter), () => diagnostics.unsubscribe('quorlock:debug', hear))
 }
 
 function uninstrument() {
-  Object.assign(observer, { around: undefined, ending: undefined, reentered: undefined })
+  Object.assign(observer, { around: undefined, ending: undefined })
   for (const step of undo.splice(0)) step()
 }
 

@@ -5,11 +5,6 @@ const { Duplex, Readable, isReadable } = require('node:stream')
 const { isGeneratorObject } = require('node:util').types
 const { invalid } = require('./error.js')
 
-const MAX_REMEMBERED = 1000
-
-/** The source code of the bodies that have caused a warning. Each call usually has a new closure. @type {Set<string>} */
-const warned = new Set()
-
 /** A connection is open for writing, and nothing is piped into it: `pipe` listens for 'unpipe' on its destination. @param {object} value */
 const isConnection = (value) => value instanceof Duplex && value.writable && value.listenerCount('unpipe') === 0
 
@@ -27,30 +22,33 @@ function kindOfWork(value) {
   return observable in value ? 'observable' : undefined
 }
 
+/** @param {unknown} returned @param {string} kind */
+const unfinished = (returned, kind) =>
+  invalid('body', returned, `returned an unfinished ${kind}, which the lock would not protect: finish it in the body, or return it inside an object`)
+
 /**
- * Returns what `body` returned, with a warning if that is unfinished work. A program may mean that, as with a generator over a snapshot.
- * @template T @param {T} returned @param {Function} body @param {string | undefined} kind
+ * Returns what a body returned, unless that is unfinished work.
+ * @template T @param {T} returned @param {string | undefined} kind
  */
-function warnIfUnfinished(returned, body, kind = kindOfWork(returned)) {
-  if (kind === undefined) return returned
-  const source = body.name + Function.prototype.toString.call(body)
-  if (!warned.has(source)) {
-    if (warned.size >= MAX_REMEMBERED) warned.clear()
-    warned.add(source)
-    // Loaded here, because quorlock/sql must load without the native library.
-    const { warn } = require('./process.js')
-    warn('the body returned unfinished work, which is not protected: finish it in the body', { body: body.name || 'anonymous', kind })
-  }
+function checkFinished(returned, kind = kindOfWork(returned)) {
+  if (kind !== undefined) throw unfinished(returned, kind)
   return returned
 }
 
 /**
- * The same for a job or a transaction, which must not record a generator as done.
- * @template T @param {T} returned @param {Function} body
+ * The same for a transaction or a job, which must not record a function as done either.
+ * @template T @param {T} returned
  */
-function hasRun(returned, body) {
-  if (isGeneratorObject(returned)) throw invalid('body', returned, 'returned a generator, which has not run')
-  return warnIfUnfinished(returned, body, typeof returned === 'function' ? 'function' : undefined)
+const hasRun = (returned) => checkFinished(returned, typeof returned === 'function' ? 'function' : undefined)
+
+/**
+ * Like `hasRun`, but returns the error of a stream. Its work may have started, so the job must be recorded as done first.
+ * @param {unknown} returned @returns {Error | undefined}
+ */
+function checkJobResult(returned) {
+  if (kindOfWork(returned) === 'stream') return unfinished(returned, 'stream')
+  hasRun(returned)
+  return undefined
 }
 
-module.exports = { hasRun, warnIfUnfinished }
+module.exports = { checkFinished, checkJobResult, hasRun }

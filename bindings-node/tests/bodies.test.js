@@ -1,7 +1,6 @@
 'use strict'
-// A body that returns its work instead of doing it causes an error or a warning.
+// A body that returns its work instead of doing it causes an error.
 const assert = require('node:assert/strict')
-const diagnostics = require('node:diagnostics_channel')
 const { Socket } = require('node:net')
 const { Duplex, PassThrough, Readable, pipeline } = require('node:stream')
 const test = require('node:test')
@@ -14,45 +13,48 @@ async function* rows() {
 
 const runners = (client) => [
   (body) => client.withLock('a', body),
-  (body) => client.withLock('a', { reentrant: true }, body),
   (body) => client.withLockAll(['a', 'b'], body),
   (body) => client.semaphore('c', 2).withLock(body),
   (body) => client.election('d').run(body),
 ]
 
+const refusal = (kind) => ({ code: 'QUORLOCK_INVALID', message: new RegExp(`unfinished ${kind}`) })
+
 test('a piped stream and a web stream are unfinished work', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
-  const seen = []
-  const listen = ({ message, body }) => message.includes('unfinished work') && seen.push(body)
-  diagnostics.subscribe('quorlock:warn', listen)
-  t.after(() => diagnostics.unsubscribe('quorlock:warn', listen))
   const bodies = {
     piped: () => new Readable({ read() {} }).pipe(createGzip()),
     pipeline: () => pipeline(new Readable({ read() {} }), new PassThrough(), () => {}),
     readOnly: () => Duplex.from(rows()),
     web: () => new ReadableStream(),
-    socket: () => new Socket(),
-    closedWeb: () => new ReadableStream({ start: (controller) => controller.close() }),
   }
-  for (const body of Object.values(bodies)) await client.withLock('a', body)
-  assert.deepEqual(seen, ['piped', 'pipeline', 'readOnly', 'web'])
+  for (const body of Object.values(bodies)) await assert.rejects(client.withLock('a', body), refusal('stream'))
+  for (const value of [new Socket(), new ReadableStream({ start: (controller) => controller.close() })]) {
+    assert.equal(await client.withLock('a', () => value), value)
+  }
 })
 
-test('unfinished work is returned with one warning for each body', async (t) => {
+test('unfinished work is refused, unless it is inside an object', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
-  const seen = []
-  const listen = ({ message, body, kind }) => message.includes('unfinished work') && seen.push([body, kind])
-  diagnostics.subscribe('quorlock:warn', listen)
-  t.after(() => diagnostics.unsubscribe('quorlock:warn', listen))
   const observable = { '@@observable'() {} }
-  const values = { array: [1], store: { ...observable, getState() {} }, subject: { ...observable, getValue() {} }, duplex: new PassThrough(), function: rows }
-  for (const [index, run] of runners(client).entries()) {
-    for (const [kind, work] of Object.entries({ generator: rows(), observable, stream: Readable.from(rows()), ...values })) {
-      const name = kind + index
-      for (let i = 0; i < 2; i++) assert.equal(await run({ [name]: async () => work }[name]), work)
-      assert.deepEqual(seen.splice(0), kind in values ? [] : [[name, kind]])
+  const values = [[1], { ...observable, getState() {} }, { ...observable, getValue() {} }, new PassThrough(), rows, { rows: rows() }]
+  for (const run of runners(client)) {
+    for (const [kind, work] of Object.entries({ generator: rows(), observable, stream: Readable.from(rows()) })) {
+      await assert.rejects(run(async () => work), refusal(kind))
     }
+    for (const value of values) assert.equal(await run(async () => value), value)
   }
-  await client.scheduled('e', { every: 60_000 }).run(() => rows)
-  assert.deepEqual(seen, [['anonymous', 'function']])
+  assert.equal(client.stats().holding, 0)
+})
+
+test('a job that returns a stream is done, and one that returns a function is not', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const [once, scheduled] = [client.runOnce('a', { keep: 60_000 }), client.scheduled('b', { every: 60_000 })]
+  const at = new Date()
+  for (const run of [(body) => once.run(body), (body) => scheduled.run(body, { at })]) {
+    await assert.rejects(run(() => rows), refusal('function'))
+    await assert.rejects(run(() => Readable.from(rows())), refusal('stream'))
+  }
+  await assert.rejects(once.run(assert.fail), { code: 'QUORLOCK_INVALID', message: /has already run/ })
+  assert.equal((await scheduled.attempt(assert.fail, { at })).skipped, 'done')
 })

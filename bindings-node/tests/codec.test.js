@@ -23,7 +23,7 @@ test('results keep their type', async (t) => {
 
 test('every caller gets an error if the result was not stored', async (t) => {
   const job = connect(t, (await testbed(t)).urls).runOnce('job', json)
-  for (const value of [1n, { a: NaN }, new Map(), { rows: Promise.resolve() }, [Buffer.from('x')], never, 'x'.repeat(65_535)]) {
+  for (const value of [1n, { a: NaN }, new Map(), { rows: Promise.resolve() }, [Buffer.from('x')], [new Error()], Symbol('x'), 'x'.repeat(65_535)]) {
     const first = await fails(job.run(() => value), 'QUORLOCK_INVALID')
     assert.match(first.message, /cannot be stored/)
     assert.equal(first.result, value)

@@ -1,7 +1,6 @@
 'use strict'
 // Runs the scenarios of ../../tests/conformance (see its README.md). Several test files share them, because the timeout applies to each file.
 const assert = require('node:assert/strict')
-const { AsyncLocalStorage } = require('node:async_hooks')
 const { readdirSync, readFileSync } = require('node:fs')
 const { join } = require('node:path')
 const test = require('node:test')
@@ -24,7 +23,6 @@ const options = {
   wait: ['wait', (value) => (value === 'forever' ? Infinity : Number(value))],
   max_hold: ['maxHold', Number],
   renew: ['renew', (value) => value === 'on'],
-  reentrant: ['reentrant', (value) => value === 'on'],
   within: ['within', String],
   drift: ['drift', Number],
   prefix: ['prefix', String],
@@ -189,21 +187,6 @@ class Scenario {
     return options.within ? { ...options, within: this.leases[options.within] } : options
   }
 
-  #chains = {}
-
-  // Calls `withLock` from inside the actor's last reentrant body. The body never ends; the scenario releases its lease.
-  enter(actor, withLock) {
-    const inChain = this.#chains[actor] ?? ((start) => start())
-    return new Promise((resolve, reject) => {
-      const body = (lease) => {
-        this.#chains[actor] = AsyncLocalStorage.snapshot()
-        resolve(lease)
-        return new Promise(() => {})
-      }
-      inChain(() => withLock(body)).catch(reject)
-    })
-  }
-
   async call(slot, verb, rest) {
     const actor = slot[0]
     const client = this.clients[actor] ?? this.client(actor)
@@ -217,16 +200,13 @@ class Scenario {
         const shared = rest.filter((word) => /^(permits|n|rw)=/.test(word))
         const options = this.lockOptions(rest.slice(1).filter((word) => !shared.includes(word)))
         const way = verb === 'try' ? 'tryAcquire' : 'acquire'
-        if (options.reentrant && shared.length === 0) return await this.enter(actor, (body) => client.withLock(rest[0], options, body))
         if (shared.length === 0) return await client[way](rest[0], options)
         const { rw, permits, n } = Object.fromEntries(pairs(shared))
         const taking = n && { n: Number(n) }
         const lock = rw ? client.rwLock(rest[0])[rw] : client.semaphore(rest[0], Number(permits), taking)
-        if (options.reentrant) return await this.enter(actor, (body) => lock.withLock(options, body))
         return await lock[way](options)
       }
       case 'acquire-all':
-        if (rest.includes('reentrant=on')) return await this.enter(actor, (body) => client.withLockAll(rest[0].split(','), given(rest.slice(1)), body))
         return await client.acquireAll(rest[0].split(','), this.lockOptions(rest.slice(1)))
       case 'try-all':
         return await client.tryAcquireAll(rest[0].split(','), this.lockOptions(rest.slice(1)))
@@ -334,7 +314,9 @@ class Scenario {
 }
 
 const linesOf = (file) => readFileSync(join(folder, file), 'utf8').split('\n')
-const files = readdirSync(folder).filter((name) => name.endsWith('.scenario')).sort()
+// Node.js has no reentrant locks.
+const applies = (file) => !linesOf(file).some((line) => line.includes('reentrant=on'))
+const files = readdirSync(folder).filter((name) => name.endsWith('.scenario') && applies(name)).sort()
 const notOnACluster = linesOf('not_on_a_cluster.txt').map((line) => `${line.split(' ')[0]}.scenario`)
 const onACluster = files.filter((file) => linesOf(file).includes('servers 1') && !notOnACluster.includes(file))
 

@@ -1,9 +1,9 @@
 'use strict'
-// Every use of a handle after its scope fails, causes a warning, or is listed here as harmless.
+// Every use of a handle after its scope fails, or is listed here as harmless.
 const assert = require('node:assert/strict')
 const test = require('node:test')
 const { fencedTransaction } = require('../lib/sql.js')
-const { testbed, warnings } = require('./helpers.js')
+const { testbed } = require('./helpers.js')
 const { Table, database, newCase, newClient, operations } = require('./operations.js')
 
 const of = (owner) => operations.filter((operation) => operation.owner === owner && !operation.isStatic)
@@ -41,10 +41,6 @@ const releasedLeases = {
     const within = (context.outer = await context.client.acquire(context.name))
     return escaped((body) => context.client.withLock(context.name, { within }, body))
   },
-  'reentrant call': ({ client, name }) => {
-    const locked = (body) => client.withLock(name, { reentrant: true }, body)
-    return locked(() => escaped(locked))
-  },
 }
 
 // The loss has been reported already, by the lease's signal.
@@ -70,7 +66,7 @@ const harmlessOnLease = {
 
 test('a lease after its end', async (t) => {
   const [url] = (await testbed(t)).urls
-  const [client, warned, table] = [newClient(url), warnings(t), new Table()]
+  const [client, table] = [newClient(url), new Table()]
   const takers = operations.filter((operation) => operation.takes('within') || operation.parameters.lease)
   for (const [scope, end] of Object.entries({ ...releasedLeases, ...lostLeases })) {
     const context = { ...newCase(client, url), lostReason: { 'broken lock': 'taken', close: 'closed' }[scope] }
@@ -91,10 +87,8 @@ test('a lease after its end', async (t) => {
     for (const operation of of('Lease')) {
       await table.check(`${operation.title} after ${scope}`, async () => {
         const { member } = operation
-        const reports = () => warned(context.name).filter(({ message }) => message.includes('await using')).length
-        const [before, call] = [reports(), operation.call(lease, await operation.validArguments(context))]
+        const call = operation.call(lease, await operation.validArguments(context))
         if (member in harmlessOnLease) assert.deepEqual(await call, harmlessOnLease[member](context, lease))
-        else if (member === 'asyncDispose') assert.deepEqual([await call, reports() - before], [undefined, isLost ? 0 : 1], 'no warning')
         else if (member === 'release' && !isLost) assert.equal(await call, false)
         else await assert.rejects(call, ended)
       })

@@ -10,7 +10,7 @@ const nulls = (kind, given) => Object.freeze({ ...Object.fromEntries(Object.keys
 test('null selects the default', async (t) => {
   const client = connect(t, (await testbed(t)).urls, nulls('client', { ttl: 600_000 }))
   const isLong = (lease) => lease.remaining > 300_000
-  assert.equal(await client.withLock('a', nulls('withLock'), isLong), true)
+  assert.equal(await client.withLock('a', nulls('lock'), isLong), true)
   assert.equal(await client.withLock('a', Object.create({ ttl: 60_000, signal: null }), isLong), false)
   assert.deepEqual(await client.withLock('a', () => client.names(null)), ['a'])
   assert.equal(await client.election('b', nulls('election')).run(isLong, nulls('begin')), true)

@@ -87,7 +87,6 @@ const operations = {
   'Client.tryAcquire': { name, options: tryLockOptions },
   'Client.withLock': { name, options: withLockOptions, body },
   'Client.withLock, options last': { name, body, options: { ...withLockOptions, type: 'options | undefined | null' } },
-  'Client.withLock, reentrant': { name, options: { ...withLockOptions, valid: () => ({ reentrant: true }) }, body },
   'Client.acquireAll': { names, options: lockOptions },
   'Client.tryAcquireAll': { names, options: tryLockOptions },
   'Client.withLockAll': { names, options: withLockOptions, body },

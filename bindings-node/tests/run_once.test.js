@@ -15,7 +15,8 @@ test('a job runs once whatever it returns, and all callers get the same result',
   const [a, b] = await workers(t)
   const when = new Date(0)
   const given = [
-    ['text', Buffer.from('text')],
+    ['text', 'text'],
+    ['', ''],
     [Uint8Array.of(0, 255), Buffer.from([0, 255])],
     [undefined, null],
     [null, null],
@@ -25,7 +26,6 @@ test('a job runs once whatever it returns, and all callers get the same result',
     [false, false],
     [[], []],
     [{ when, left: undefined }, { when: when.toJSON() }],
-    [NaN, null],
     ['half \ud800', 'half \ud800'],
   ]
   for (const [i, [value, kept]] of given.entries()) {
@@ -41,58 +41,49 @@ test('a job runs once whatever it returns, and all callers get the same result',
   }
 })
 
-test('a result that cannot be stored is returned to the caller that ran the job, with a warning', async (t) => {
+test('a result that cannot be stored reaches the caller that ran the job, and later callers get an error', async (t) => {
   const [a, b] = await workers(t)
   const warned = warnings(t)
   const [cycle, failing] = [{}, { toJSON: () => { throw new Error('no way') } }]
   cycle.self = cycle
-  const odd = { function: () => {}, bigint: 5n, deep: { n: 5n }, cycle, failing, symbol: Symbol('x') }
+  const long = 'x'.repeat(65_537)
+  const odd = {
+    bigint: 5n,
+    deep: { n: 5n },
+    cycle,
+    failing,
+    symbol: Symbol('x'),
+    mean: { mean: NaN },
+    long,
+    longJson: { long },
+    map: new Map([['secret', 1]]),
+    set: [new Set([1])],
+    promise: [Promise.resolve(1)],
+    bytes: [Buffer.from('a')],
+    error: new Error('secret'),
+    generator: [(function* () { yield 1 })()],
+    headers: new Headers({ a: 'b' }),
+  }
   for (const [name, value] of Object.entries(odd)) {
     const job = a.runOnce(name, { keep })
     assert.deepEqual(await job.attempt(() => value), { how: 'ran', value }, name)
-    assert.equal((await job.attempt(() => value)).how, 'kept')
-    assert.equal(await b.runOnce(name, { keep }, () => assert.fail()), null)
-    const [{ message, cause }, ...others] = warned(name)
-    assert.deepEqual([others, message.includes('not kept'), cause.length > 0], [[], true, true], name)
+    for (const call of [() => job.result(), () => b.runOnce(name, { keep }, () => assert.fail())]) {
+      assert.match((await fails(call(), 'QUORLOCK_INVALID')).message, /has already run, but its result was not stored/, name)
+    }
+    await until(() => warned(name).length > 0)
+    assert.deepEqual(warned(name).map(({ message, cause }) => [message.includes('cannot be stored'), /secret|^$/.test(cause)]), [[true, false]], name)
   }
   assert.match(warned('failing')[0].cause, /no way/)
-  const [long, fits] = ['x'.repeat(65_537), 'x'.repeat(65_536)]
-  const large = { text: [long, Buffer.from(long)], json: [{ long }, { long }] }
-  for (const [name, [value, first]] of Object.entries(large)) {
-    assert.deepEqual(await a.runOnce(name, { keep }, () => value), first)
-    assert.equal(await b.runOnce(name, { keep }, () => assert.fail()), null)
-    await until(() => warned(name).some(({ message }) => message.includes('64 KiB')))
-  }
-  await a.runOnce('fits', { keep }, () => fits)
-  assert.equal(`${await b.runOnce('fits', { keep }, () => assert.fail())}`, fits)
+  await a.runOnce('fits', { keep }, () => long.slice(1))
+  assert.equal(await b.runOnce('fits', { keep }, () => assert.fail()), long.slice(1))
 })
 
-test('a result that JSON empties is stored as before, with one warning', async (t) => {
+test('objects that JSON keeps whole are stored', async (t) => {
   const [a, b] = await workers(t)
-  const warned = warnings(t)
-  const emptied = {
-    Map: new Map([['secret', 1]]),
-    Set: new Set([1]),
-    Promise: Promise.resolve(1),
-    ArrayBuffer: new ArrayBuffer(1),
-    Error: new Error('secret'),
-    Generator: (function* () { yield 1 })(),
-    Headers: new Headers({ a: 'b' }),
-  }
-  for (const [type, value] of Object.entries(emptied)) {
-    for (const client of [a, b]) assert.deepEqual(await client.runOnce(type, { keep }, () => ({ rows: [value, value] })), { rows: [{}, {}] })
-    assert.deepEqual(warned(type).map((event) => event.type), [type])
-    assert.doesNotMatch(JSON.stringify(warned(type)), /secret/)
-  }
-  assert.deepEqual(await a.runOnce('whole', { keep }, () => emptied.Map), {})
-  assert.deepEqual(await a.runOnce('codec', { keep, codec: 'json' }, () => [emptied.Error]), [{}])
-  assert.deepEqual([warned('whole').length, warned('codec').length], [1, 1])
-
   const converted = Object.assign(new Map([['a', 1]]), { toJSON: () => ({ a: 1 }) })
   const tagged = new (class { id = 1; [Symbol.toStringTag] = 'File'; get size() { throw new Error('not loaded') } })()
-  const intact = [tagged, {}, [], Object.create(null), new Map(), new Set(), new (class Empty { a })(), new Date(0), Buffer.from('a'), Object(1), converted]
-  assert.deepEqual(await a.runOnce('intact', { keep }, () => intact), JSON.parse(JSON.stringify(intact)))
-  assert.deepEqual(warned('intact'), [])
+  const intact = [tagged, {}, [], Object.create(null), new (class Empty { a })(), new Date(0), Object(1), converted]
+  for (const client of [a, b]) assert.deepEqual(await client.runOnce('intact', { keep }, () => intact), JSON.parse(JSON.stringify(intact)))
 })
 
 test('attempt reports whether the job ran, was stored or was skipped', async (t) => {
@@ -106,8 +97,8 @@ test('attempt reports whether the job ran, was stored or was skipped', async (t)
     await fails(b.runOnce('report', { keep, wait: 0, busy: 'raise' }, () => assert.fail()), 'QUORLOCK_BUSY')
     return 'done'
   })
-  assert.deepEqual(ran, { how: 'ran', value: Buffer.from('done') })
-  assert.deepEqual(await second.attempt(() => assert.fail()), { how: 'kept', value: Buffer.from('done') })
+  assert.deepEqual(ran, { how: 'ran', value: 'done' })
+  assert.deepEqual(await second.attempt(() => assert.fail()), { how: 'kept', value: 'done' })
   await assert.rejects(second.attempt(() => assert.fail(), { signal: AbortSignal.abort() }), { name: 'AbortError' })
 })
 

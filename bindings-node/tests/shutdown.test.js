@@ -3,12 +3,13 @@
 const assert = require('node:assert/strict')
 const { EventEmitter, once } = require('node:events')
 const test = require('node:test')
-const { Child, connect, fails, testbed } = require('./helpers.js')
+const { Child, connect, fails, testbed, until } = require('./helpers.js')
 
 const bodies = {
   withLock: (client, body) => client.withLock('job', body),
   runOnce: (client, body) => client.runOnce('job', { keep: 1_000 }, body),
   election: (client, body) => client.election('job').run(body),
+  acquire: (client, body) => client.acquire('job').then((lease) => body(lease).finally(() => lease.release())),
   // What `await using` does.
   async using(client, body) {
     const lease = await client.acquire('job')
@@ -28,7 +29,7 @@ for (const [name, run] of Object.entries(bodies)) {
     assert.equal(lease.signal.reason.code, 'QUORLOCK_LOST')
     assert.equal(await bed.redis(0, 'EXISTS', 'lock:{job}'), 1)
     events.emit('end')
-    assert.equal(await job, { withLock: 'QUORLOCK_LOST', runOnce: 'QUORLOCK_LOST', election: 'QUORLOCK_CLOSED' }[name])
+    assert.equal(await job, { withLock: 'QUORLOCK_LOST', acquire: 'QUORLOCK_LOST', runOnce: 'QUORLOCK_LOST', election: 'QUORLOCK_CLOSED' }[name])
     assert.equal(await bed.redis(0, 'EXISTS', 'lock:{job}'), 0)
   })
 }
@@ -46,21 +47,87 @@ test('an exit after close releases the lock of a function that was still running
   assert.equal(await bed.redis(0, 'EXISTS', 'lock:{job}'), 0)
 })
 
-test('a function that never settles keeps its lease through garbage collection', async (t) => {
+test('a collected lease is renewed, its signal still reports a loss, and the exit releases it', async (t) => {
   const bed = await testbed(t)
   const service = async (connect) => {
-    const client = connect()
-    const forever = (begun) => () => (begun(), new Promise(() => {}))
-    await new Promise((resolve) => void client.withLock('a', forever(resolve)))
-    await new Promise((resolve) => void client.election('b').run(forever(resolve)))
-    await new Promise((resolve) => void client.runOnce('c', { keep: 1 }, forever(resolve)))
-    await client.acquire('bare').then(() => {})
-    // Once the bare lease has been collected, the others would have been too.
-    while (client.stats().holding > 3) await new Promise((resolve) => setImmediate(resolve, global.gc()))
-    console.log('holding', client.stats().holding, (await client.tryAcquire('a')) === null)
+    const collected = new Set()
+    require('node:diagnostics_channel').subscribe('quorlock:warn', ({ message, name }) => message.includes('dropped') && collected.add(name))
+    const client = connect({ ttl: 3_000 })
+    const signals = await Promise.all([{}, { renew: false }].map((options, i) => client.acquire(`watched/${i}`, options).then(({ signal }) => signal)))
+    await new Promise((resolve) => void connect({ ttl: 3_000 }).withLock('job', () => (resolve(), new Promise(() => {}))))
+    while (collected.size < 3) await new Promise((resolve) => setTimeout(resolve, 10, global.gc()))
+    const reasons = () => signals.map(({ reason }) => reason?.message.replace(/.*(garbage-collected|was lost).*/, '$1') ?? 'held').join()
+    while (!signals[1].aborted) await new Promise(setImmediate)
+    console.log('collected', reasons())
+    signals[0].onabort = () => console.log('aborted', reasons())
+    process.stdin.resume()
   }
   const child = new Child(t, bed.urls[0], service, { flags: ['--expose-gc'] })
-  assert.equal(await child.line('holding'), 'holding 3 true')
+  assert.equal(await child.line('collected'), 'collected held,garbage-collected')
+  await until(async () => (await bed.redis(0, 'PTTL', 'lock:{job}')) < 2_500)
+  await until(async () => (await bed.redis(0, 'PTTL', 'lock:{job}')) > 2_500)
+  await connect(t, bed.urls).breakLock('watched/0')
+  assert.equal(await child.line('aborted'), 'aborted was lost,garbage-collected')
+  child.process.stdin.end()
+  await child.end()
+  assert.equal(await bed.redis(0, 'EXISTS', 'lock:{job}'), 0)
+})
+
+test('the end of a worker thread releases a lease whose client it has dropped too', async (t) => {
+  const bed = await testbed(t)
+  const service = (_, path, url) => {
+    const source = `
+      let isCollected = false
+      require('node:diagnostics_channel').subscribe('quorlock:warn', () => (isCollected = true))
+      const { workerData } = require('node:worker_threads')
+      new (require(workerData.path).Client)(workerData.url, { ttl: 600_000 }).acquire('job').then(() => {})
+      const timer = setInterval(() => (isCollected ? clearInterval(timer) : gc()), 10)`
+    new (require('node:worker_threads').Worker)(source, { eval: true, workerData: { path, url } }).on('exit', () => console.log('ended'))
+    process.stdin.resume()
+  }
+  await new Child(t, bed.urls[0], service, { args: [require.resolve('..'), bed.urls[0]], flags: ['--expose-gc'] }).line('ended')
+  assert.deepEqual([await bed.redis(0, 'EXISTS', 'lock:{job}:fence'), await bed.redis(0, 'EXISTS', 'lock:{job}')], [1, 0])
+})
+
+test("a drain continues a holder's acquire that began before it, and no other", async (t) => {
+  const bed = await testbed(t)
+  const [client, other] = [connect(t, bed.urls), connect(t, bed.urls)]
+  const stock = await other.acquire('stock')
+  const job = client.withLock('order', async () => await client.withLock('stock', () => 'shipped'))
+  const stranger = client.acquire('stock').catch((error) => error.code)
+  await until(async () => (await other.inspect('stock')).waiters === 2)
+  const closing = client.close({ drain: 60_000 })
+  assert.equal(await stranger, 'QUORLOCK_CLOSED')
+  await stock.release()
+  assert.equal(await job, 'shipped')
+  await closing
+})
+
+test('a disposal rejects only with a loss that the program has not been given', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const [lose, lost] = [() => client.breakLock('job'), { code: 'QUORLOCK_LOST' }]
+  const notices = [
+    (lease) => lose().then(() => assert.rejects(lease.confirm(), lost)),
+    (lease) => lose().then(() => assert.rejects(lease.extend(), lost)),
+    (lease) => lose().then(() => assert.rejects(lease.release(), lost)),
+    (lease) => lose(lease.signal),
+    (within) => assert.rejects(client.withLock('job', { within }, (inner) => lose().then(() => inner.confirm())), lost),
+  ]
+  for (const notice of [...notices, lose]) {
+    const lease = await client.acquire('job')
+    const dispose = lease[Symbol.asyncDispose]
+    await notice(lease)
+    await (notice === lose ? assert.rejects(dispose.call(lease), lost) : dispose.call(lease))
+  }
+})
+
+test('a block cannot begin with a lost lease, whose lock is then freed', async (t) => {
+  const bed = await testbed(t)
+  const client = connect(t, bed.urls, { ttl: 600_000 })
+  const lease = await client.acquire('job')
+  await client.close()
+  assert.throws(() => lease[Symbol.asyncDispose], { code: 'QUORLOCK_LOST' })
+  await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{job}')) === 0)
 })
 
 test('a drain admits calls from a timer if they pass the lease, and otherwise says so', async (t) => {

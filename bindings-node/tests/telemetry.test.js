@@ -95,23 +95,6 @@ test('a hold has ended when its release returns', async (t) => {
   assert.equal((await points('hold'))[0].value.count, count, "the core's events count nothing twice")
 })
 
-test('a reentrant hold ends with its last level', async (t) => {
-  measured(t)
-  const client = connect(t, (await testbed(t)).urls)
-  const holds = () => spans.getFinishedSpans().filter(({ name }) => name === 'quorlock.hold')
-  const locked = (body) => client.withLock('levels', { reentrant: true }, body)
-  let child, finish
-  const finished = new Promise((resolve) => (finish = resolve))
-  await locked(async () => {
-    await locked((lease) => lease.release())
-    child = locked(() => finished)
-  })
-  assert.equal(holds().length, 0)
-  finish()
-  await child
-  assert.deepEqual(holds().map(({ attributes }) => attributes['quorlock.end']), ['released'])
-})
-
 test('a multi-lock that is lost at its release has a failed span', async (t) => {
   const points = measured(t)
   const client = connect(t, (await testbed(t)).urls)

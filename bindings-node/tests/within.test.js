@@ -38,3 +38,8 @@ test('an imitation of a lease is refused as within', async (t) => {
   assert.match((await fails(client.acquire('job', { within }), 'QUORLOCK_INVALID')).message, /^within = .*must be a lease/)
   await fails(client.runOnce('job', { keep: 1, within }, assert.fail), 'QUORLOCK_INVALID')
 })
+
+test('reentrant is refused, because ignoring it would deadlock', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  await assert.rejects(client.withLock('job', { reentrant: true }, assert.fail), { code: 'QUORLOCK_INVALID', message: /`within`/ })
+})

@@ -140,14 +140,14 @@ export function advice(error: unknown): string {
   }
 }
 
-export async function reentrantLocksAndJsonResults(client: Client): Promise<void> {
+export async function jobResults(client: Client): Promise<void> {
+  // @ts-expect-error nested calls pass `within`
   const fence: number = await client.withLock('job', (lease) => lease.fence, { reentrant: true, wait: 5 })
-  // @ts-expect-error only calls with a body can be reentrant
-  await client.acquire('job', { reentrant: true })
+  const plain: string | null = await client.runOnce('job', () => 'text', { keep: 1 })
   const text: string | null = await client.runOnce('job', { keep: 1, codec: 'json' }, () => 'text')
   const again: string | null = await client.runOnce('job', { keep: 1, codec: 'json' }).run(() => 'text')
-  const bytes: Buffer | null = await client.runOnce('job', () => 'text', { keep: 1 })
-  console.log(fence, text, again, bytes, await client.ping())
+  const bytes: Buffer | null = await client.runOnce('job', () => Uint8Array.of(1), { keep: 1 })
+  console.log(fence, plain, text, again, bytes, await client.ping())
 }
 
 subscribe('quorlock:warn', (event) => console.warn((event as QuorlockEvent).message))
