@@ -226,7 +226,7 @@ public:
     void confirm() const { check(quorlock_lease_confirm(get())); }
     void extend(duration ttl) { check(quorlock_lease_extend(get(), detail::ms("ttl", ttl), nullptr)); }
     void release() { check(quorlock_lease_release(get())); }
-    // Stops renewing, and leaves the lock to its TTL. This object is empty afterwards.
+    // Leaves the lease held and renewed until the client is closed or the process ends. This object is empty afterwards.
     void abandon() noexcept { quorlock_lease_abandon(handle_.release()); }
 
     // These handlers receive a std::future<void>.
@@ -243,6 +243,15 @@ public:
 
 private:
     std::unique_ptr<quorlock_lease, detail::free> handle_;
+};
+
+// The result of try_acquire. Only a named one is a condition, because an unnamed lease is released before the body of an `if` runs.
+class optional_lease : public std::optional<lease> {
+public:
+    using std::optional<lease>::optional;
+    explicit operator bool() const & noexcept { return has_value(); }
+    // Name the lease, as in `if (auto lease = client.try_acquire(name))`.
+    explicit operator bool() const && = delete;
 };
 
 // A non-blocking acquire with a descriptor of its own. Call finish() when fd() is readable. The destructor cancels it. For many
@@ -275,9 +284,8 @@ public:
     lease acquire(const std::string &name, const lock_options &options = {}) const {
         return take(quorlock_client_acquire, detail::whole("name", name), options.get());
     }
-    // Acquires without waiting. Returns an empty optional if the lock is held. Keep the result, as in
-    // `if (auto lease = client.try_acquire(name))`: an unnamed lease is released before the body of the `if` runs.
-    [[nodiscard]] std::optional<lease> try_acquire(const std::string &name, const lock_options &options = {}) const {
+    // Acquires without waiting. Returns an empty optional if the lock is held.
+    [[nodiscard]] optional_lease try_acquire(const std::string &name, const lock_options &options = {}) const {
         quorlock_lease *handle = nullptr;
         const auto status = quorlock_client_try_acquire(get(), detail::whole("name", name), options.get(), &handle);
         if (status == QUORLOCK_BUSY) return std::nullopt;

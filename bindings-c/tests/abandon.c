@@ -1,4 +1,4 @@
-/* quorlock_lease_abandon, for finalizers: the lock stays taken until its TTL expires, and the call never blocks. */
+/* quorlock_lease_abandon, for finalizers: the lease stays held, and the call never blocks. */
 #include "testbed.h"
 #include <stdatomic.h>
 
@@ -8,12 +8,24 @@ static quorlock_lease *hold(quorlock_client *client, const char *name) { return 
 
 static bool is_taken(const char *name) { return ASK_NUMBER("cmd 0 EXISTS lock:{%s}", name) == 1; }
 
-static void an_abandoned_lock_expires_with_its_ttl(void) {
+static void an_abandoned_lease_without_renewal_expires_with_its_ttl(void) {
     quorlock_client *client = quick_client(ask("servers 1"));
+    quorlock_lock_options options = lock_options(1500, LIMIT_MS);
+    options.renew = 0;
     double before = now_ms();
-    quorlock_lease_abandon(take(client, "a", lock_options(1500, LIMIT_MS)));
+    quorlock_lease_abandon(take(client, "a", options));
     quorlock_lease_free(take(client, "a", lock_options(LONG_TTL_MS, LIMIT_MS)));
     CHECK(now_ms() - before >= 1490);
+    quorlock_client_free(client);
+}
+
+static void an_abandoned_lease_is_renewed_until_its_client_closes(void) {
+    quorlock_client *client = patient_client(ask("servers 1"));
+    quorlock_lease_abandon(take(client, "a", lock_options(3000, LIMIT_MS)));
+    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 PTTL lock:{a}") < 2500);
+    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 PTTL lock:{a}") > 2500);
+    GIVES(OK, quorlock_client_close(client, 0));
+    UNTIL(LIMIT_MS, !is_taken("a"));
     quorlock_client_free(client);
 }
 
@@ -64,8 +76,8 @@ static void a_pending_call_does_not_release_an_abandoned_lock(void) {
     quorlock_call *call;
     GIVES(PENDING, quorlock_lease_wait_lost(quorlock_lease_async(lease, &call, &call), QUORLOCK_FOREVER, NULL));
     quorlock_lease_abandon(lease);
-    GIVES(OK, quorlock_call_finish(call, NULL));
     GIVES(OK, quorlock_client_close(client, 0));
+    GIVES(OK, quorlock_call_finish(call, NULL));
     CHECK(is_taken("a"));
     quorlock_client_free(client);
 }
@@ -95,6 +107,7 @@ static void abandoning_waits_for_neither_a_callback_nor_a_server(void) {
     quorlock_lease_free(hold(client, "c")); /* the library's own thread is not waiting either */
     stage = 2;
     UNTIL(LIMIT_MS, stage == 3);
+    GIVES(OK, quorlock_client_close(client, 0));
     quorlock_client_free(client);
 }
 
@@ -110,7 +123,8 @@ static void abandoning_in_a_forked_child_leaves_the_lease_held(void) {
 
 int main(int argc, char **argv) {
     static const test_case cases[] = {
-        CASE(an_abandoned_lock_expires_with_its_ttl),
+        CASE(an_abandoned_lease_without_renewal_expires_with_its_ttl),
+        CASE(an_abandoned_lease_is_renewed_until_its_client_closes),
         CASE(neither_exit_nor_close_releases_an_abandoned_lock),
         CASE(the_last_nested_lease_does_not_release_an_abandoned_lock),
         CASE(a_pending_call_does_not_release_an_abandoned_lock),

@@ -28,7 +28,11 @@ int main(int, char **argv) {
         throw std::range_error("of its own");
     }));
     auto lease = client.acquire("job", lock_options().ttl(1.5min).label("report"));
-    assert(lease.name() == "job" && lease.remaining() > 1min && !client.try_acquire("job"));
+    assert(lease.name() == "job" && lease.remaining() > 1min && !client.try_acquire("job").has_value());
+    // Only a named lease is a condition, because a temporary is released before the body of an `if`.
+    using attempt = decltype(client.try_acquire("job"));
+    static_assert(std::is_constructible_v<bool, attempt &> && !std::is_constructible_v<bool, attempt>);
+    static_assert(std::is_convertible_v<attempt, std::optional<quorlock::lease>>);
     assert(throws<quorlock::busy>("another client holds it", [&] { return client.acquire("job", lock_options().wait(0s)); }));
     assert(client.within(lease).acquire("job").fence() == lease.fence() && lease.held());
     quorlock_lease *inner = nullptr;
