@@ -144,7 +144,7 @@ final class Call<T extends @Nullable Object> {
             try {
                 receiver.accept(received);
             } finally {
-                // A lease that is collected before its release has started would be left to expire.
+                // A lease that is collected before its release has started would stay held.
                 Reference.reachabilityFence(arguments);
             }
         };

@@ -245,16 +245,15 @@ public final class Client implements AutoCloseable {
      * <p>Waiting and new acquires fail with {@link ClosedException}. Holders get up to {@code drain} to finish, and can keep using the
      * client meanwhile. An acquire counts as a holder's if it blocks a thread that holds a lease, or names one with {@link Lock#within}.
      *
-     * <p>Leases that are still held after the drain are lost, and are no longer renewed. Their locks stay taken until you release them or
-     * their TTL expires, because their work may still be running. Only without a drain does this release the leases that the calling
-     * thread has acquired by a blocking call, other than {@link Lock#run} and its relatives.
+     * <p>Leases that are still held after the drain are lost, and are no longer renewed. Their work may still be running, so this frees no
+     * lock. Each stays taken until you release it, the JVM exits or its TTL expires.
      */
     public void close(Duration drain) {
         closeCall(drain).await();
         Log.flushIfExiting();
     }
 
-    /** The asynchronous form of {@link #close(Duration)}. It releases no lease. */
+    /** The asynchronous form of {@link #close(Duration)}. */
     public CompletableFuture<@Nullable Void> closeAsync(Duration drain) {
         return closeCall(drain).start();
     }

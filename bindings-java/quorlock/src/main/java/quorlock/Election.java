@@ -61,14 +61,8 @@ public final class Election extends LockOptions<Election> {
         return campaignCall().start();
     }
 
-    /** A leader often works until its process ends, and never uses its lease again. The garbage collector must not end that term. */
     private Call<Lease> campaignCall() {
-        Function<Fields, Lease> keepAlive = fields -> {
-            Lease lease = new Lease(client, fields);
-            lease.watch(reason -> {});
-            return lease;
-        };
-        return new Call<>("election.campaign", keepAlive, arguments()).discardBy(Lease::discard);
+        return Call.forLease("election.campaign", client, arguments());
     }
 
     /**

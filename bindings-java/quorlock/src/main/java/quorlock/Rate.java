@@ -34,7 +34,7 @@ public final class Rate {
         return new Rate(limit, per, burst, batch, strict);
     }
 
-    /** Selects a sliding window, which grants at most the limit in any period. It excludes {@link #burst} and {@link #batch}. */
+    /** Selects a sliding window, which grants at most the limit in any period. It excludes {@link #burst}, {@link #batch} and a quorum. */
     public Rate strict() {
         return new Rate(limit, per, burst, batch, true);
     }

@@ -35,14 +35,17 @@ public final class RunOnce extends LockOptions<RunOnce> {
     public static final class Result implements Begun {
         private final boolean ran;
         private final byte @Nullable [] bytes;
+        private final @Nullable String text;
 
-        private Result(boolean ran, byte @Nullable [] bytes) {
+        /** {@code value} is bytes, a string or null. */
+        private Result(boolean ran, @Nullable Object value) {
             this.ran = ran;
-            this.bytes = bytes;
+            this.text = value instanceof String string ? string : null;
+            this.bytes = text == null ? (byte[]) value : text.getBytes(StandardCharsets.UTF_8);
         }
 
         private static Result read(Fields result) {
-            return new Result(false, (byte[]) result.fields().next());
+            return new Result(false, result.fields().next());
         }
 
         /** Returns whether this call has run the job, rather than found its stored result. */
@@ -50,14 +53,14 @@ public final class RunOnce extends LockOptions<RunOnce> {
             return ran;
         }
 
-        /** Returns what the job returned. The result is empty if that was nothing, or was too large to store. */
+        /** Returns what the job returned. The result is empty if that was nothing. */
         public Optional<byte[]> bytes() {
             return Optional.ofNullable(bytes).map(byte[]::clone);
         }
 
         /** Returns {@link #bytes} decoded as UTF-8. A JSON result from Python or Node.js arrives as its text. */
         public Optional<String> text() {
-            return Optional.ofNullable(bytes).map(text -> new String(text, StandardCharsets.UTF_8));
+            return Optional.ofNullable(text).or(() -> Optional.ofNullable(bytes).map(utf8 -> new String(utf8, StandardCharsets.UTF_8)));
         }
 
         @Override
@@ -107,18 +110,23 @@ public final class RunOnce extends LockOptions<RunOnce> {
     /**
      * Runs {@code body} on this thread unless the job has already run, and returns the new or stored result.
      *
-     * <p>The result is stored before the lock is released. One over 64 KiB is dropped with a warning, and the job still counts as done. A
+     * <p>The result is stored before the lock is released. One over 64 KiB reaches only this caller, and the job still counts as done. A
      * loss interrupts the thread, as in {@link Lock#call}.
      *
      * @throws LockBusyException if the wait expired while the job was running elsewhere, or within {@link #retryAfter}
      * @throws LockLostException if the lease ended before the result was stored. The job may run again.
+     * @throws InvalidArgumentException if the job has already run, but its result could not be stored
      * @throws E if {@code body} throws it. The job then counts as failed.
      */
     public <E extends Exception> Result callBytes(Body<Lease, byte @Nullable [], E> body) throws E {
+        return callOnce(body);
+    }
+
+    private <T extends @Nullable Object, E extends Exception> Result callOnce(Body<Lease, T, E> body) throws E {
         Errors.notNull("body", body);
         Begun begun = begin();
         if (begun instanceof Started started) {
-            return new Result(true, Scope.run(started.lease, body, ending(started.lease)).get());
+            return new Result(true, Scope.run(started.lease, body, this.<T>ending(started.lease)).get());
         }
         return (Result) begun;
     }
@@ -129,10 +137,8 @@ public final class RunOnce extends LockOptions<RunOnce> {
     }
 
     /** Like {@link #callBytes}, for a job that returns a string, such as JSON. */
-    @SuppressWarnings("NullAway") // It does not see that a type argument is nullable.
     public <E extends Exception> Result call(Body<Lease, @Nullable String, E> body) throws E {
-        Errors.notNull("body", body);
-        return callBytes(lease -> encode(body.call(lease)));
+        return callOnce(body);
     }
 
     /** Like {@link #call(Body)}, for work that may throw any {@link Throwable}. */
@@ -152,17 +158,13 @@ public final class RunOnce extends LockOptions<RunOnce> {
 
     /** The asynchronous form of {@link #call}. See {@link Lock#callAsync} for losses and cancellation. */
     public CompletableFuture<Result> callAsync(Function<Lease, ? extends CompletionStage<@Nullable String>> body) {
-        Function<Lease, CompletionStage<byte @Nullable []>> encoded = lease -> body.apply(lease).thenApply(RunOnce::encode);
         return Errors.ifNotNull("body", body, () -> beginCall().startThen(begun -> begun instanceof Started started
-                ? Scope.runAsync(started.lease, encoded, ending(started.lease)).thenApply(ended -> new Result(true, ended.get()))
+                ? Scope.<@Nullable String>runAsync(started.lease, body, this.<@Nullable String>ending(started.lease))
+                        .thenApply(ended -> new Result(true, ended.get()))
                 : CompletableFuture.completedFuture((Result) begun)));
     }
 
-    private static byte @Nullable [] encode(@Nullable String text) {
-        return text == null ? null : text.getBytes(StandardCharsets.UTF_8);
-    }
-
-    private Scope.Ending<byte @Nullable []> ending(Lease lease) {
+    private <T extends @Nullable Object> Scope.Ending<T> ending(Lease lease) {
         return (result, error) -> error == null ? finishCall(lease, result) : lease.releaseCall();
     }
 
@@ -202,11 +204,15 @@ public final class RunOnce extends LockOptions<RunOnce> {
         return Errors.<@Nullable Void>ifNotNull("lease", lease, () -> finishCall(lease, result).start());
     }
 
-    private Call<@Nullable Void> finishCall(Lease lease, byte @Nullable [] result) {
+    private Call<@Nullable Void> finishCall(Lease lease, @Nullable Object result) {
         return lease.<@Nullable Void>ending("runOnce.finish", fields -> null, arguments(), lease.handle, result);
     }
 
-    /** Returns the stored result. It is empty if the job has not run, or its result has expired. */
+    /**
+     * Returns the stored result. It is empty if the job has not run, or its result has expired.
+     *
+     * @throws InvalidArgumentException if the job has run, but its result could not be stored
+     */
     public Optional<Result> result() {
         return new Call<>("runOnce.result", fields -> fields.optional(Result::read), arguments()).await();
     }

@@ -2,9 +2,11 @@ package quorlock;
 
 import java.time.Duration;
 import java.util.Locale;
+import java.util.Optional;
 import org.jspecify.annotations.Nullable;
 
 /** Configures a {@link ScheduledJob}. It is immutable, so each method returns a changed copy. {@link #build} reports an invalid value. */
+@SuppressWarnings({"overloads", "FunctionalInterfaceClash"}) // Of two overloads, a lambda always selects the throwing one.
 public final class ScheduledJobBuilder extends LockOptions<ScheduledJobBuilder> {
     private final String name;
     private final Schedule schedule;
@@ -44,7 +46,10 @@ public final class ScheduledJobBuilder extends LockOptions<ScheduledJobBuilder> 
         return with(new Schedule(schedule.every, expression, schedule.tz), policy);
     }
 
-    /** Sets the time zone of the cron expression, by its IANA name. Defaults to the machine's, which may differ from the JVM's. */
+    /**
+     * Sets the time zone of the cron expression, by its IANA name. Pass that of your scheduler. It is required unless the expression names
+     * a zone, or ticks at the same times in all of them, such as every minute.
+     */
     public ScheduledJobBuilder tz(@Nullable String zone) {
         return with(new Schedule(schedule.every, schedule.cron, zone), policy);
     }
@@ -68,7 +73,8 @@ public final class ScheduledJobBuilder extends LockOptions<ScheduledJobBuilder> 
     /**
      * Creates the job, without a network call.
      *
-     * @throws InvalidArgumentException if the name or an option is invalid, or both {@link #every} and {@link #cron} are set
+     * @throws InvalidArgumentException if the name or an option is invalid, both {@link #every} and {@link #cron} are set, or
+     *     {@link #cron} lacks a time zone
      */
     public ScheduledJob build() {
         @Nullable Object[] arguments = {
@@ -76,5 +82,15 @@ public final class ScheduledJobBuilder extends LockOptions<ScheduledJobBuilder> 
         };
         Native.call("scheduled.validate", arguments);
         return new ScheduledJob(client, name, arguments, null, null, false);
+    }
+
+    /** Builds the job, and calls {@link ScheduledJob#run(Task)}. Without this, Kotlin's own {@code run} would run every call. */
+    public <E extends Exception> Optional<Skip> run(Task<JobRun, E> task) throws E {
+        return build().run(task);
+    }
+
+    /** Like {@link #run(Task)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> Optional<Skip> run(ThrowingTask<JobRun, E> task) throws E {
+        return build().run(task);
     }
 }

@@ -5,6 +5,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
 /** A fair semaphore, which limits how many holders work concurrently. It is immutable, and threads can share it. */
+@SuppressWarnings({"overloads", "FunctionalInterfaceClash"}) // Of two overloads, a lambda always selects the throwing one.
 public final class Semaphore {
     private final Handle client;
     private final String name;
@@ -24,6 +25,16 @@ public final class Semaphore {
     /** Returns a lock whose lease holds {@code n} permits, at most 1000. They are acquired together. */
     public Lock permits(int n) {
         return new Lock(client, "permits", name, permits, n);
+    }
+
+    /** Runs {@code task} with one permit, as {@link Lock#run(Task)} does. Without this, Kotlin's own {@code run} would take none. */
+    public <E extends Exception> void run(Task<Lease, E> task) throws E {
+        permit().run(task);
+    }
+
+    /** Like {@link #run(Task)}, for work that may throw any {@link Throwable}. */
+    public <E extends Throwable> void run(ThrowingTask<Lease, E> task) throws E {
+        permit().run(task);
     }
 
     /** Returns the number of free permits. */

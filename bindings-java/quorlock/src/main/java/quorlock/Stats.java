@@ -15,7 +15,7 @@ import java.util.List;
  * @param refused acquires that failed with {@link ServerRefusedException}
  * @param cancelled acquires that were cancelled, or whose client was closed
  * @param released leases that were released
- * @param abandoned leases that were garbage-collected without a release
+ * @param abandoned leases without renewal that were garbage-collected without a release. Renewed ones stay in {@code holding}.
  * @param lost leases that were lost, by reason
  * @param waitTimes the durations of acquires, whatever their outcome
  * @param holdTimes how long leases were held, however they ended

@@ -31,7 +31,7 @@ public class QuorlockMetrics implements MeterBinder {
         locks.gauge("holding", "Leases that are held", Stats::holding);
         locks.counter("attempts", "Attempts to acquire a lock", Tags.empty(), Stats::attempts);
         locks.counter("released", "Leases that were released", Tags.empty(), Stats::released);
-        locks.counter("abandoned", "Leases that were garbage-collected without a release", Tags.empty(), Stats::abandoned);
+        locks.counter("abandoned", "Leases that were left to their TTL without a release", Tags.empty(), Stats::abandoned);
         locks.counters("acquires", "Acquires that have ended", "outcome", Map.of(
                 "acquired", Stats::acquired,
                 "busy", Stats::busy,
