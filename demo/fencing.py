@@ -85,9 +85,8 @@ class Run:
 
     def judge(self) -> None:
         with quorlock.Client(self.server.url) as client:
-            for tx in client.atomic().transaction(["list", "journal"]):
-                kept = {int(number) for number in (tx.get("list") or b"").split()}
-                notes = tx.read("LRANGE", "journal", 0, -1)
+            numbers, notes = client.atomic().transaction(["list", "journal"], lambda tx: (tx.get("list"), tx.read("LRANGE", "journal", 0, -1)))
+        kept = {int(number) for number in (numbers or b"").split()}
         self.lost = len(self.acknowledged - kept)
         assert isinstance(notes, list)
         newest = 0
