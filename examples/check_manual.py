@@ -120,7 +120,7 @@ def documents(_: str) -> None:
     options = set(fields) - {"language"} | {"reentrant", "within"}
     assert set(rows) == options, set(rows) ^ options
     for name in rows:
-        assert re.search(rf"  {re.sub(r'_(.)', lambda m: m[1].upper(), name)}\?:", node), f"{name} in index.d.ts"
+        assert name == "reentrant" or re.search(rf"  {re.sub(r'_(.)', lambda m: m[1].upper(), name)}\?:", node), f"{name} in index.d.ts"
         in_c = {"within": r" quorlock_client_within\(", "reentrant": r" quorlock_client_acquire_reentrant\(", "tls_verify": " tls_skip_verify;"}
         assert re.search(in_c.get(name, rf" \*?{name}(_ms)?;"), header), f"{name} in quorlock.h"
 

@@ -62,9 +62,10 @@ test('await using ends a lease and a client', async (t) => {
   const bed = await testbed(t)
   const client = new Client(bed.urls)
   const lease = await client.acquire('job')
-  await lease[Symbol.asyncDispose]()
+  const dispose = lease[Symbol.asyncDispose]
+  await dispose.call(lease)
   assert.equal(await bed.redis(0, 'EXISTS', 'lock:{job}'), 0)
-  await lease[Symbol.asyncDispose]()
+  await dispose.call(lease)
   await client[Symbol.asyncDispose]()
   await fails(client.acquire('job'), 'QUORLOCK_CLOSED')
   await client[Symbol.asyncDispose]()
@@ -84,7 +85,7 @@ test('the states of the servers', async (t) => {
   await fails(client.ping(1_000), 'QUORLOCK_CLOSED')
 })
 
-test('close waits for holders, then tells them and releases', async (t) => {
+test('close waits for holders, then tells them and frees no lock', async (t) => {
   const bed = await testbed(t)
   const [client, other] = [connect(t, bed.urls), connect(t, bed.urls)]
   const [quick, stuck] = [await client.acquire('quick'), await client.acquire('stuck')]
@@ -98,6 +99,8 @@ test('close waits for holders, then tells them and releases', async (t) => {
   assert.equal(stuck.signal.reason.code, 'QUORLOCK_LOST')
   assert.equal(stuck.lostReason, 'closed')
   within((await closing).took, 295, 2_000)
+  assert.equal(await other.tryAcquire('stuck'), null)
+  await fails(stuck.release(), 'QUORLOCK_LOST')
   assert.ok(await other.tryAcquire('stuck'))
 })
 

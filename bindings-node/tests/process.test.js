@@ -202,7 +202,7 @@ for (const [what, code, end] of [
   })
 }
 
-test('a lease that was forgotten is not released early, and no longer renewed', async (t) => {
+test('a lease that was forgotten is renewed until the process exits', async (t) => {
   const bed = await testbed(t)
   const forgetful = async (connect) => {
     require('node:diagnostics_channel').subscribe('quorlock:warn', (event) => console.log('warn', JSON.stringify(event)))
@@ -210,7 +210,7 @@ test('a lease that was forgotten is not released early, and no longer renewed', 
     const forget = async () => (await client.acquire('job', { ttl: 1_500 })).fence
     await forget()
     console.log('held')
-    process.stdin.resume() // until the test ends it
+    process.stdin.on('data', () => process.exit())
     setInterval(() => global.gc(), 20)
   }
   const child = new Child(t, bed.urls[0], forgetful, { flags: ['--expose-gc'] })
@@ -219,13 +219,15 @@ test('a lease that was forgotten is not released early, and no longer renewed', 
   const event = JSON.parse((await child.line('warn')).slice(5))
   assert.deepEqual([event.level, event.name], ['warn', 'job'])
   assert.ok(!JSON.stringify(event).includes(token))
-  const left = await bed.redis(0, 'PTTL', 'lock:{job}')
-  within(left, 1, 1_500)
+  const expiry = () => bed.redis(0, 'PEXPIRETIME', 'lock:{job}')
+  const first = await expiry()
+  await until(async () => (await expiry()) > first + 1_500)
   assert.equal(await bed.redis(0, 'GET', 'lock:{job}'), token)
-  await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{job}')) === 0, left + 1_000)
+  child.process.stdin.write('exit\n')
+  await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{job}')) === 0)
 })
 
-test('a lock that comes when a race with a timer is lost: how to do it right is told, and it runs out', async (t) => {
+test('a lock that comes when a race with a timer is lost stays held, and the warning says how to free it', async (t) => {
   const bed = await testbed(t)
   const client = connect(t, bed.urls)
   const lease = await client.acquire('job')
@@ -241,24 +243,26 @@ test('a lock that comes when a race with a timer is lost: how to do it right is 
   assert.equal(await child.line('race'), 'race late')
   await until(async () => (await client.inspect('job')).waiters === 1)
   await lease.release()
-  assert.match(await child.line('warn'), /^warn job .*`withLock`.*`wait` or `signal`.*instead of Promise\.race/)
-  await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{job}')) === 0)
+  assert.match(await child.line('warn'), /^warn job .*`quorlock break`/)
+  assert.equal(await client.tryAcquire('job'), null)
 })
 
-test('the signal of a lease that was forgotten aborts', async (t) => {
+test('the signal of a lease that was forgotten aborts only at its loss', async (t) => {
   const bed = await testbed(t)
   const forgetful = async (connect) => {
     const client = connect()
     const forget = async () => {
-      const { signal } = await client.acquire('job', { ttl: 60_000 })
-      signal.addEventListener('abort', () => console.log('lost', signal.reason.code, signal.reason.message))
+      const { signal } = await client.acquire('job', { ttl: 1_500 })
+      signal.addEventListener('abort', () => console.log('lost', signal.reason.code, signal.reason.reason))
     }
+    require('node:diagnostics_channel').subscribe('quorlock:warn', (event) => console.log('warn', event.message))
     await forget()
     setInterval(() => global.gc(), 20)
   }
   const child = new Child(t, bed.urls[0], forgetful, { flags: ['--expose-gc'] })
-  assert.match(await child.line('lost'), /^lost QUORLOCK_LOST "job": .*garbage-collected/)
-  within(await bed.redis(0, 'PTTL', 'lock:{job}'), 1, 60_000)
+  await child.line('warn a lease was dropped')
+  await bed.redis(0, 'SET', 'lock:{job}', 'another')
+  assert.equal(await child.line('lost'), 'lost QUORLOCK_LOST taken')
 })
 
 test('events go to diagnostics_channel', async (t) => {

@@ -35,7 +35,7 @@ def test_workers_finish_after_the_commonest_first_uses(url):
 @pytest.mark.parametrize("topology", ["memory", "server", "servers 3", "sentinels 3", "cluster 1"])
 def test_workers_finish_after_any_first_use_on_redis(topology, bed):
     urls = ["memory://forks"] if topology == "memory" else bed.ask(*topology.split()).split()
-    extra = [*first_use.SHARED, *first_use.ON_REDIS] if len(urls) == 1 else ["read-write", "limit", "strict"]
+    extra = [*first_use.SHARED, *first_use.ON_REDIS] if len(urls) == 1 else ["read-write", "limit"]
     assert_workers_finish(" ".join(urls), [*first_use.ON_EVERY_BACKEND, *extra])
 
 

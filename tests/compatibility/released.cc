@@ -46,7 +46,7 @@ void calls(quorlock_call *handle) {
 
 template <class... Options> void acquires(const client &locks, const std::string &name, const Options &...options) {
     RETURNS(locks.acquire(name, options...), lease);
-    RETURNS(locks.try_acquire(name, options...), std::optional<lease>);
+    static_assert(std::is_convertible_v<decltype(locks.try_acquire(name, options...)), std::optional<lease>>);
     RETURNS(locks.acquire_all({name, name}, options...), lease);
     RETURNS(locks.acquire_permit(name, 2, options...), lease);
     RETURNS(locks.acquire_read(name, options...), lease);

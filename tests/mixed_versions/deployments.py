@@ -12,11 +12,12 @@ READ_WRITE = ALL - {"mysql", "mysql-9"}
 SEMAPHORES = READ_WRITE - {"quorum"}
 EXACT_KEYS = {*REDIS, "zookeeper"}
 
-# The primitives of peer.py that not every deployment offers.
+# The primitives that not every deployment offers.
 OFFERED = {
     **dict.fromkeys(["read", "write", "shared_job"], READ_WRITE),
     **dict.fromkeys(["only_permit", "one_of_three_permits", "two_of_three_permits", "permit_job"], SEMAPHORES),
-    "drop_in": ONE_PRIMARY,
+    **dict.fromkeys(["drop_in", "strict"], ONE_PRIMARY),
+    "bucket": REDIS,
 }
 
 

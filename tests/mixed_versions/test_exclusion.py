@@ -7,7 +7,7 @@ import pytest
 from programs import eventually
 from stores import freeze
 
-from .deployments import EXACT_KEYS, REDIS, cases
+from .deployments import EXACT_KEYS, READ_WRITE, REDIS, cases
 from .versions import HANG_LIMIT, Peer
 
 pytestmark = pytest.mark.slow
@@ -46,6 +46,14 @@ def test_a_holder_excludes_the_other_version_and_then_hands_over(connect, peers,
         assert waiter.fence() >= holder.fence() if kind == "read" else waiter.fence() > holder.fence()
         holder = waiter
     holder.release()
+
+
+@cases(READ_WRITE)
+def test_an_exclusive_job_keeps_out_the_readers_of_the_released_version(connect, peers):
+    job, released = connect(peers["current"]).acquire("job"), connect(peers["released"])
+    assert released.is_excluded("read")
+    job.release()
+    released.acquire("read").release()
 
 
 @cases(kinds=COEXISTING)

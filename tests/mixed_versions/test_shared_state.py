@@ -9,7 +9,6 @@ from .versions import HANG_LIMIT, PeerError
 pytestmark = pytest.mark.slow
 
 DAY = 86400
-both_limits = pytest.mark.parametrize("strict", [False, True], ids=["bucket", "strict"])
 
 
 @cases()
@@ -33,6 +32,22 @@ def test_a_run_once_result_reaches_waiters_and_later_callers(first, second):
 
 
 @cases()
+def test_a_string_is_text_to_the_current_version_only_if_it_has_stored_it(connect, peers):
+    released, current = connect(peers["released"]), connect(peers["current"])
+    run = "repr(client.run_once(name + job, keep=600).run(lambda _: 'größe'))"
+    assert [current(run, job="/new"), released(run, job="/new"), current(run, job="/new")] == ["'größe'", repr("größe".encode()), "'größe'"]
+    released(run, job="/old")
+    assert current(run, job="/old") == repr("größe".encode())
+
+
+@cases()
+def test_a_job_whose_result_was_not_stored_is_done_for_the_released_version(connect, peers):
+    released, current = connect(peers["released"]), connect(peers["current"])
+    assert current("len(client.run_once(name, keep=600).run(lambda _: 'x' * 70_000))") == 70_000
+    assert released("[(outcome := client.run_once(name, keep=600).attempt(lambda _: 'again')).how, outcome.value]") == ["kept", None]
+
+
+@cases()
 def test_failed_attempts_count_for_both_versions(first, second):
     for user, error in [(first, "ZeroDivisionError"), (second, "ZeroDivisionError"), (first, "max_attempts"), (second, "max_attempts")]:
         with pytest.raises(PeerError, match=f"Error.*{error}|\n{error}"):
@@ -52,14 +67,13 @@ def test_a_scheduled_job_runs_once_per_tick(first, second):
     assert first("client.job_record(name).last_success") == second("client.job_record(name).last_success")
 
 
-@cases(REDIS)
-@both_limits
-def test_a_rate_limit_counts_the_tokens_and_refunds_of_both_versions(first, second, strict):
+@cases(kinds=[("bucket",), ("strict",)])
+def test_a_rate_limit_counts_the_tokens_and_refunds_of_both_versions(first, second, kinds):
     def take(user, n):
         return user(f"[(decision := limit.take({n})).allowed, decision.remaining]")
 
     for user in (first, second):
-        user(f"(limit := client.rate_limit(name, 10, {DAY}, strict={strict}))")
+        user(f"(limit := client.rate_limit(name, 10, {DAY}, strict={'strict' in kinds}))")
     assert [take(first, 6), take(second, 5), take(second, 4), take(first, 1)] == [[True, 4], [False, 4], [True, 0], [False, 0]]
     first("limit.give_back(2)")
     eventually(lambda: second("limit.peek().remaining") == 2)
@@ -68,17 +82,26 @@ def test_a_rate_limit_counts_the_tokens_and_refunds_of_both_versions(first, seco
     assert [take(first, 6), take(first, 5), take(second, 1)] == [[False, 5], [True, 0], [False, 0]]
 
 
-@cases(REDIS)
-@both_limits
-def test_a_reservation_delays_the_other_version_until_it_is_cancelled(first, second, strict):
+@cases(kinds=[("bucket",), ("strict",)])
+def test_a_reservation_delays_the_other_version_until_it_is_cancelled(first, second, kinds):
     for user in (first, second):
-        user(f"(limit := client.rate_limit(name, 10, {DAY}, strict={strict}))")
+        user(f"(limit := client.rate_limit(name, 10, {DAY}, strict={'strict' in kinds}))")
     assert first("limit.take(10).allowed")
     before = second("limit.peek().retry_after")
     first.submit("limit.acquire(10)")
     eventually(lambda: second("limit.peek().retry_after") > before + DAY / 2)
     first("client.close()")
     eventually(lambda: second("limit.peek().retry_after") <= before)
+
+
+@cases(REDIS)
+def test_the_released_version_uses_a_bucket_that_has_two_periods(connect, peers):
+    released, current = connect(peers["released"]), connect(peers["current"])
+    take = "[(decision := client.rate_limit(name, 10, per).take(n)).allowed, decision.remaining]"
+    assert current(take, per=7 * DAY, n=2) == [True, 8]
+    assert current(take, per=DAY, n=2) == [True, 6]
+    assert released(take, per=DAY, n=6) == [True, 0]
+    assert current(take, per=DAY, n=1) == current(take, per=7 * DAY, n=1) == [False, 0]
 
 
 @cases(["redis"], exact_keys=[False])

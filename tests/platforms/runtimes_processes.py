@@ -119,12 +119,12 @@ def test_a_waiting_call_keeps_the_process_alive(run: Run) -> None:
     assert run(code) == (0, "busy", "")
 
 
-def test_the_async_context_identifies_the_holder(run: Run) -> None:
+def test_only_a_nested_call_shares_the_lock(run: Run) -> None:
     code = """
-const options = { reentrant: true, wait: 5000 }
+const options = { wait: 5000 }
 await client.withLock('a', options, async (outer) => {
   await new Promise((resolve) => setTimeout(resolve, 1))
-  console.log(await client.withLock('a', options, (inner) => inner.fence === outer.fence))
+  console.log(await client.withLock('a', { within: outer }, (inner) => inner.fence === outer.fence))
 })
 let inside = 0
 const turn = () => client.withLock('a', options, async () => {

@@ -1,4 +1,4 @@
-"""Checks where Django sends reads, with and without FencedRouter. It is a program, because a process can configure Django only once."""
+"""Checks where Django sends reads in a fenced transaction. It is a program, because a process can configure Django only once."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
@@ -12,10 +12,12 @@ from django.test import override_settings
 from quorlock.sql import claim_fence, create_fence_table, fenced_transaction
 
 
-class Router:
+class ReadRouter:
     def db_for_read(self, model, **hints):
         return "replica" if model is Account else "archive"
 
+
+class Router(ReadRouter):
     def db_for_write(self, model, **hints):
         return "default" if model is Account else "archive"
 
@@ -69,9 +71,13 @@ with quorlock.Client("memory://routers") as locks, locks.lock("account") as leas
         with override_settings(DATABASE_ROUTERS=[]), fenced_transaction(connection, lease):
             pass
 
-    with TestCase().assertLogs("quorlock") as logs, override_settings(DATABASE_ROUTERS=[Router()]):
+    with override_settings(DATABASE_ROUTERS=[Router()]):
         for _ in range(2):
             with fenced_transaction(connection, lease):
-                pass
-    [warning] = logs.output
-    assert "quorlock.django.FencedRouter" in warning
+                assert (source(), router.db_for_read(Report), len(router.routers)) == ("default", "archive", 2)
+            assert source() == "replica"
+
+    with override_settings(DATABASE_ROUTERS=[ReadRouter()]):
+        with fenced_transaction(connection, lease), TestCase().assertRaisesRegex(quorlock.InvalidArgumentError, "add db_for_write"):
+            source()
+        assert source() == "replica"

@@ -22,10 +22,9 @@ await client.withLock('account', async (lease) => {
   assert.ok(lease.held)
 })
 
-await client.withLock('account', { reentrant: true }, async (lease) => {
+await client.withLock('account', async (lease) => {
   const { signal } = lease
   await early(lease, async (tx) => {
-    await assert.rejects(client.withLock('account', { reentrant: true }, assert.fail), { code: 'QUORLOCK_BUSY', message: /releaseAfterClaim/ })
     await assert.rejects(client.acquire('account', { within: lease }), invalid(/already released/))
     await assert.rejects(fencedTransaction(pool, lease, assert.fail), { code: 'QUORLOCK_CLOSED' })
     await (await client.acquire('account')).release()

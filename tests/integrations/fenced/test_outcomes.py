@@ -45,6 +45,14 @@ def test_a_loss_says_what_became_of_the_last_transaction(connect, other, locks):
     assert raised.value.transaction_outcome == "unknown"
 
 
+def test_the_loss_of_an_outer_lock_does_not_deny_an_inner_transaction(other, locks):
+    with pytest.raises(LockLostError) as raised, locks.lock("outer"):
+        with locks.lock("inner") as inner, fenced_transaction(other, inner):
+            deposit(other)
+        locks.break_lock("outer")
+    assert (raised.value.transaction_outcome, balance(other)) == ("unknown", 1)
+
+
 def test_a_job_that_is_lost_after_its_commit_says_so(other, locks):
     def job(lease):
         with fenced_transaction(other, lease):

@@ -1,23 +1,18 @@
-"""An AsyncSession has a cart, but has not loaded its eager collection. The claim's reload loads it, which the program must not notice.
+"""An AsyncSession has a cart, but has not loaded its eager collection. The claim's reload must not load it either.
 
-Every short program must match a plain transaction. One that reads without `await` fails there, so its control has loaded the collection.
+Every short program must match a plain transaction, and fail where that fails.
 """
 
 import asyncio
 import contextlib
-import copy
 import functools
-import gc
 import itertools
 import os
-import pickle
 import subprocess
 import sys
-import weakref
 
 import pytest
 import sqlalchemy as sa
-from quorlock._sql import _sqlalchemy_collections, _sqlalchemy_warnings
 from quorlock.sql import claim_fence_async, create_fence_table_async, fenced_transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncAttrs, AsyncSession, create_async_engine
@@ -35,7 +30,6 @@ KINDS = {
     "set": {"lazy": "selectin", "collection_class": set},
     "dict": {"lazy": "selectin", "collection_class": orm.attribute_keyed_dict("id")},
 }
-CASCADING = {"lazy": "selectin", "cascade": "all, delete-orphan"}
 STARTS = "created the cart", "read one line"
 STEPS = "add", "append", "delete", "insert", "flush", "query", "await", "read"
 MORE_STEPS = "link", "unlink", "expire", "refresh", "savepoint"
@@ -43,16 +37,15 @@ MORE_STEPS = "link", "unlink", "expire", "refresh", "savepoint"
 
 @functools.cache
 def models(kind):
-    """The classes are global, so that `pickle` finds them."""
     base = type("Base", (AsyncAttrs, orm.declarative_base()), {"__abstract__": True})
 
     def model(name, table, **columns):
         attributes = {"__module__": __name__, "__tablename__": table, "id": sa.Column(sa.Integer, primary_key=True), **columns}
-        return globals().setdefault(f"{name}_{kind}", type(f"{name}_{kind}", (base,), attributes))
+        return type(f"{name}_{kind}", (base,), attributes)
 
     cart = orm.relationship(f"Cart_{kind}", back_populates="lines", lazy="selectin")
     line = model("Line", "line", cart_id=sa.Column(sa.ForeignKey("cart.id")), price=sa.Column(sa.Integer), cart=cart)
-    return model("Cart", "cart", total=sa.Column(sa.Integer), lines=orm.relationship(line, back_populates="cart", **KINDS.get(kind, CASCADING))), line
+    return model("Cart", "cart", total=sa.Column(sa.Integer), lines=orm.relationship(line, back_populates="cart", **KINDS[kind])), line
 
 
 def prices(lines):
@@ -69,7 +62,7 @@ class Program:
         for statement in statements:
             await self.session.execute(sa.text(statement))
 
-    async def start(self, start="read one line", *, loads=False):
+    async def start(self, start="read one line"):
         await self.sql("DELETE FROM line", "DELETE FROM cart")
         if start == "created the cart":
             self.session.add(cart := self.Cart(id=1, total=0))
@@ -78,9 +71,6 @@ class Program:
             cart = (await self.session.get(self.Line, 1)).cart
         await self.session.commit()
         self.session.expire(cart, ["lines"])  # A joined collection comes with its line's cart.
-        if loads:
-            await cart.awaitable_attrs.lines
-            await self.session.commit()
         self.cart = cart
 
     async def step(self, step, price=10):
@@ -121,7 +111,7 @@ class Program:
         """Returns what the program has read and written, or None if it fails."""
         with contextlib.suppress(sa.exc.SQLAlchemyError):
             async with fenced_transaction(self.session, lease) if lease else self.session.begin():
-                for number, step in enumerate((*steps, "read"), 1):
+                for number, step in enumerate((*steps, "await"), 1):
                     await self.step(step, 10**number)
                 return self.seen, (await self.session.execute(sa.text("SELECT cart_id, price FROM line ORDER BY id"))).all()
 
@@ -140,21 +130,21 @@ async def open_engine(url, kind="list"):
 
 
 def assert_unnoticed(kind, start, all_steps, lease):
-    async def result(engine, steps, lease, loads=False):
+    async def result(engine, steps, lease):
         async with AsyncSession(engine, expire_on_commit=False) as session:
-            await (program := Program(session, kind)).start(start, loads=loads)
+            await (program := Program(session, kind)).start(start)
             return await program.run(steps, lease)
 
     async def main():
         async with open_engine("sqlite+aiosqlite://", kind) as engine:
             for steps in all_steps:
-                expected[steps] = await result(engine, steps, None) or await result(engine, steps, lease, loads=True)
+                expected[steps] = await result(engine, steps, None)
                 actual[steps] = await result(engine, steps, lease)
 
     expected, actual = {}, {}
     asyncio.run(main())
     assert {steps: (actual[steps], expected[steps]) for steps in all_steps if actual[steps] != expected[steps]} == {}
-    assert all(expected[steps] for steps in all_steps if "expire" not in steps)
+    assert all(expected[steps] for steps in all_steps if not {"append", "read"} & {*steps})
 
 
 @pytest.mark.slow
@@ -201,11 +191,12 @@ def test_every_read_sees_what_a_rival_wrote_before_each_claim(step, with_cart, o
         run(other, "INSERT INTO line (id, cart_id, price) VALUES (3, 1, 3)")
         async with fenced():
             await program.step(step)
-            assert (prices(program.cart.lines), line.price) == ([2, 3], 2)
+            assert (prices(await program.cart.awaitable_attrs.lines), line.price) == ([2, 3], 2)
         run(other, "DELETE FROM line WHERE id = 3")
+        program.session.expire(program.cart, ["lines"])
         async with fenced():
             await program.step(step)
-            assert prices(program.cart.lines) == [2]
+            assert prices(await program.cart.awaitable_attrs.lines) == [2]
 
     with_cart(body)
 
@@ -214,184 +205,12 @@ def test_every_read_sees_what_a_rival_wrote_before_each_claim(step, with_cart, o
 def test_a_second_claim_of_a_transaction_replaces_the_items_of_the_first(with_cart, other, leases):
     async def body(program, _):
         await claim_fence_async(program.session, leases[1])
+        await program.step("await")
         run(other, "INSERT INTO line (id, cart_id, price) VALUES (3, 1, 3)")
         await claim_fence_async(program.session, leases[1])
         assert prices(program.cart.lines) == [1, 3]
 
     with_cart(body)
-
-
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("clone", [lambda cart: pickle.loads(pickle.dumps(cart)), copy.deepcopy], ids=["pickle", "deepcopy"])
-def test_a_copy_has_the_items_and_after_the_block_so_has_vars(kind, clone, with_cart):
-    async def body(program, fenced):
-        async with fenced():
-            await program.step("link")
-            await program.step("flush")
-            assert "lines" not in vars(program.cart)
-            assert prices(clone(program.cart).lines) == [1, 10]
-        assert prices(vars(program.cart)["lines"]) == prices(vars(clone(program.cart))["lines"]) == [1, 10]
-        assert b"quorlock" not in pickle.dumps(program.cart)
-        assert not program.session.dirty
-
-    with_cart(body, kind)
-
-
-@pytest.mark.parametrize("how", ["merge", "merge a pickle", "add a pickle"])
-def test_a_copy_in_another_session_has_its_own_items(how, with_cart):
-    async def body(program, fenced):
-        async with fenced(), AsyncSession(program.session.bind) as session:
-            cart = program.cart if how == "merge" else pickle.loads(pickle.dumps(program.cart))
-            if how == "add a pickle":
-                session.add(cart)
-            else:
-                cart = await session.merge(cart, load=False)
-            assert [(each.price, each in session) for each in cart.lines] == [(1, True)]
-            assert b"quorlock" not in pickle.dumps(cart)
-            await session.close()
-            assert [(each.price, each in program.session) for each in program.cart.lines] == [(1, True)]
-
-    with_cart(body)
-
-
-@pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("links", [False, True])
-def test_copies_have_the_items_and_leave_the_collection_unloaded(kind, links, with_cart):
-    async def body(program, fenced):
-        cart, expected = program.cart, [1, 10] if links else [1]
-        async with fenced():
-            if links:
-                await program.step("link")
-            stored = pickle.dumps(cart)
-            assert b"quorlock" not in stored
-            assert copy.deepcopy(vars(cart))["total"] == pickle.loads(pickle.dumps(vars(cart)))["total"] == 0
-            for each in copy.copy(cart), copy.deepcopy(cart), (loaded := pickle.loads(stored)):
-                assert prices(vars(each)["lines"]) == expected
-            history = sa.inspect(loaded).attrs.lines.history
-            assert (prices(history.unchanged), prices(history.added)) == ([1], expected[1:])
-            await program.step("add", 100)
-            await program.step("query")
-            assert prices(cart.lines) == [*expected, 100]
-
-    with_cart(body, kind)
-
-
-@pytest.mark.parametrize(("first", "expected"), [("", [1, 10]), ("flush", [1, 10]), ("delete", [10])])
-def test_adding_the_owner_inserts_an_item_that_a_backref_has_linked(first, expected, with_cart):
-    async def body(program, fenced):
-        async with fenced():
-            if first == "delete":
-                await program.step("delete")
-                await program.step("flush")
-            program.Line(id=10, price=10, cart=program.cart)
-            if first == "flush":
-                await program.step("flush")
-            program.session.add(program.cart)
-        assert sorted(await program.session.scalars(sa.text("SELECT price FROM line WHERE cart_id = 1"))) == expected
-
-    with_cart(body)
-
-
-@pytest.mark.parametrize("first", ["", "link", "query"])
-def test_del_deletes_the_items(first, with_cart):
-    async def body(program, fenced):
-        async with fenced():
-            await program.step(first)
-            del program.cart.lines
-        assert await program.session.scalar(sa.text("SELECT count(*) FROM line")) == 0
-
-    with_cart(body, "cascading")
-
-
-def test_expunge_cascades_to_the_items(with_cart):
-    async def body(program, fenced):
-        async with fenced():
-            program.session.expunge(program.cart)
-            assert [(each.price, each in program.session) for each in program.cart.lines] == [(1, False)]
-
-    with_cart(body, "cascading")
-
-
-@pytest.mark.parametrize("name", ["before_flush", "before_execute", "after_execute"])
-@pytest.mark.parametrize("how", ["collection", "query"])
-def test_a_listener_can_load_the_items(name, how, with_cart):
-    async def body(program, fenced):
-        session, calls = program.session.sync_session, itertools.count()
-
-        def listener(*_):
-            if next(calls) == 0:
-                program.seen.append(prices(program.cart.lines if how == "collection" else session.scalars(sa.select(program.Line))))
-
-        async with fenced():
-            sa.event.listen(session if name == "before_flush" else (await program.session.connection()).sync_connection, name, listener)
-            program.cart.total = 1
-        assert program.seen == [[1]]
-
-    with_cart(body)
-
-
-@pytest.mark.parametrize("cause", ["rollback", "savepoint", "commit", "expire", "expire_all"])
-def test_an_expired_collection_does_not_return(cause, with_cart):
-    async def body(program, fenced):
-        session, cart = program.session, program.cart
-        session.sync_session.expire_on_commit = cause == "commit"
-        with contextlib.suppress(KeyError):
-            async with fenced():
-                await program.step("insert")
-                if cause == "rollback":
-                    raise KeyError
-                if cause == "savepoint":
-                    savepoint = await session.begin_nested()
-                    await program.step("link", 100)
-                    await program.step("flush")
-                    await savepoint.rollback()
-                elif cause == "expire":
-                    await program.step("expire")
-                elif cause == "expire_all":
-                    session.expire_all()
-        assert "lines" not in vars(cart)
-        assert prices(await cart.awaitable_attrs.lines) == ([1] if cause == "rollback" else [1, 10])
-
-    with_cart(body)
-
-
-@pytest.mark.parametrize("where", ["after_commit", "expunge", "close"])
-def test_the_items_can_be_read_where_the_session_cannot_load_them(where, with_cart, leases):
-    async def body(program, _):
-        session, cart = program.session, program.cart
-        await claim_fence_async(session, leases[1])
-        if where == "after_commit":
-            sa.event.listen(session.sync_session, where, lambda _: program.seen.append(prices(cart.lines)))
-            await session.commit()
-        else:
-            session.expunge(cart) if where == "expunge" else await session.close()
-            await program.step("await")
-        assert program.seen == [[1]]
-
-    with_cart(body)
-
-
-def test_the_items_leave_the_session_with_their_owner(with_cart):
-    async def body(program, fenced):
-        gc.collect()
-        async with fenced():
-            references = [*map(weakref.ref, program.session.identity_map.values())]
-            program.cart = None
-            gc.collect()
-            assert [each() for each in references] == [None, None]
-
-    with_cart(body)
-
-
-@pytest.mark.parametrize("loads", [False, True])
-def test_a_collection_that_the_claim_has_loaded_is_logged_once(loads, with_cart, caplog):
-    async def body(program, fenced):
-        async with fenced():
-            await program.step("read")
-
-    _sqlalchemy_warnings._warn_once.cache_clear()
-    with_cart(body, loads=loads)
-    assert sum("the collection Cart_list.lines" in message for message in caplog.messages) == 1
 
 
 def in_memory(body):
@@ -419,12 +238,6 @@ class Post(Base):
     __mapper_args__ = {"version_id_col": version}
 
 
-class Comment(Base):
-    __tablename__ = "comment"
-    id, post_id = sa.Column(sa.Integer, primary_key=True), sa.Column(sa.ForeignKey("post.id"))
-    post = orm.relationship(Post, lazy="selectin")
-
-
 @pytest.mark.parametrize("flushes", [False, True])
 def test_a_backref_writes_each_association_once(flushes, leases):
     async def body(session):
@@ -436,7 +249,7 @@ def test_a_backref_writes_each_association_once(flushes, leases):
             session.add(Tag(id=2, posts=[post]))
             if flushes:
                 await session.flush()
-            post.tags.append(Tag(id=3))
+            (await post.awaitable_attrs.tags).append(Tag(id=3))
             assert [each.id for each in post.tags] == [1, 2, 3]
         assert sorted(await session.scalars(sa.select(TAGGED.c.tag))) == [1, 2, 3]
 
@@ -456,19 +269,6 @@ def test_a_row_lock_renews_the_version_after_the_block_has_loaded_the_collection
     in_memory(body)
 
 
-def test_the_collection_of_an_object_that_only_the_claim_has_loaded_is_logged(leases, caplog):
-    async def body(session):
-        await session.execute(Post.__table__.insert().values(id=1, version=1))
-        session.add(comment := Comment(post_id=1))
-        await session.commit()
-        async with fenced_transaction(session, leases[1]):
-            assert vars(comment.post)["tags"] == []
-
-    _sqlalchemy_warnings._warn_once.cache_clear()
-    in_memory(body)
-    assert sum("the collection Post.tags" in message for message in caplog.messages) == 1
-
-
 def test_a_new_session_does_not_import_the_repair(leases, monkeypatch):
     async def body(session):
         async with fenced_transaction(session, leases[1]):
@@ -479,43 +279,10 @@ def test_a_new_session_does_not_import_the_repair(leases, monkeypatch):
     in_memory(body)
 
 
-def test_an_object_may_be_collected_at_any_line_of_the_repair(leases):
-    """The program's last reference to a post ends at the Nth line that runs in the module."""
-
-    async def body(last_line, lines, session):
-        def trace(frame, event, _):
-            if frame.f_code.co_filename != _sqlalchemy_collections.__file__:
-                return None
-            if event == "line" and next(lines) == last_line:
-                posts.clear()
-                gc.collect()
-            return trace
-
-        session.add_all(posts := [Post(id=1)])
-        await session.commit()
-        # The claim runs in a greenlet, and those share their thread's trace function.
-        sys.settrace(trace)
-        try:
-            async with fenced_transaction(session, leases[1]):
-                session.add(Tag(id=1))
-        finally:
-            sys.settrace(None)
-        assert await session.scalar(sa.select(Tag.id)) == 1
-
-    gc.freeze()  # Each collection then visits only this test's objects.
-    try:
-        for last_line in itertools.count():
-            in_memory(functools.partial(body, last_line, lines := itertools.count()))
-            if next(lines) <= last_line:
-                break
-    finally:
-        gc.unfreeze()
-    assert last_line > 20
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_these_tests_pass_on_sqlalchemy_2_0():
     environment = os.environ | {"PYTHONPATH": str(ORMS / "sqlalchemy-2.0")}
     subprocess.run([sys.executable, "-c", "import sqlalchemy; assert sqlalchemy.__version__.startswith('2.0.')"], env=environment, check=True)
-    subprocess.run([sys.executable, "-m", "pytest", "-q", __file__, "-k", "not sqlalchemy_2_0"], env=environment, check=True)
+    files = __file__, __file__.replace("unloaded_collections", "used_sessions")
+    subprocess.run([sys.executable, "-m", "pytest", "-q", *files, "-k", "not sqlalchemy_2_0"], env=environment, check=True)

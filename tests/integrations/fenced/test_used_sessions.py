@@ -12,7 +12,8 @@ from types import SimpleNamespace
 
 import pytest
 import sqlalchemy as sa
-from quorlock._sql import _sqlalchemy_refresh, _sqlalchemy_warnings
+from quorlock import InvalidArgumentError
+from quorlock._sql import _sqlalchemy_refresh
 from quorlock.sql import claim_fence, claim_fence_async, fenced_transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
@@ -27,8 +28,12 @@ class Purchase(Base):
     __tablename__ = "purchase"
     id = sa.Column(sa.Integer, primary_key=True)
     wallet_id = sa.Column(sa.ForeignKey("wallet.id"))
-    amount, version = sa.Column(sa.Integer), sa.Column(sa.Integer, nullable=False)
-    __mapper_args__ = {"version_id_col": version}
+    amount, version = sa.Column(sa.Integer), sa.Column(sa.Integer, nullable=False, default=1)
+
+
+class VersionedPurchase(Base):
+    __table__ = Purchase.__table__
+    __mapper_args__ = {"version_id_col": __table__.c.version}
 
 
 class Wallet(Base):
@@ -49,6 +54,7 @@ class Refund(Base):
 WALLET = sa.select(Wallet)
 EAGER = WALLET.options(orm.selectinload(Wallet.purchases))
 PURCHASE = sa.select(Purchase).where(Purchase.id == 1)
+VERSIONED = sa.select(VersionedPurchase).where(VersionedPurchase.id == 1)
 NOT_FREE = Wallet.purchases.and_(Purchase.amount > 0)
 FILTERED = WALLET.options(orm.selectinload(NOT_FREE))
 OTHER_FILTERS = [
@@ -61,17 +67,18 @@ BUY = "INSERT INTO purchase VALUES (3, 1, 9, 1)"
 SPEND, EDIT = "UPDATE wallet SET spent = spent + 1", "UPDATE purchase SET amount = amount + 1, version = version + 1 WHERE id = 1"
 IN_THE_BODY = ""
 """The operation makes the rival write at a point of its own."""
+INVALID = "invalid"
 OPERATIONS = []
 
 
-def operation(plain, *, blocking=..., in_asyncio=..., query=EAGER, before=None, during=None, each=(None,)):
-    """Registers the results: the plain one, and the fenced ones that differ. A rival writes `before` or `during` the transaction."""
+def operation(plain, *, blocking=..., in_asyncio=..., query=WALLET, during=None, each=(None,)):
+    """Registers the results: the plain one, and the fenced ones that differ. A rival writes `during` the transaction."""
     blocking = plain if blocking is ... else blocking
     fenced = blocking, blocking if in_asyncio is ... else in_asyncio
 
     def register(body):
         for argument in each:
-            details = {"plain": plain, "fenced": fenced, "query": query, "before": before, "during": during}
+            details = {"plain": plain, "fenced": fenced, "query": query, "during": during}
             OPERATIONS.append(SimpleNamespace(name=f"{body.__name__} {len(OPERATIONS)}", body=body, argument=argument, **details))
 
     return register
@@ -128,29 +135,33 @@ def explicit_refresh(session, wallet, purchase, refresh):
     return wallet.spent
 
 
-@operation("refused", blocking=11, during=EDIT, each=[
-    lambda session: session.scalar(PURCHASE.with_for_update()),
-    lambda session: session.get(Purchase, 1, with_for_update=True),
+@operation(11, during=EDIT, each=[
+    lambda session: session.scalar(VERSIONED.with_for_update()),
+    lambda session: session.get(VersionedPurchase, 1, with_for_update=True),
 ])
 def row_lock_with_a_version(session, wallet, purchase, load):
-    return set_amount(session, purchase, load(session).amount + 10)
+    return set_amount(session, versioned := load(session), versioned.amount + 10)
 
 
-@operation("refused", during=IN_THE_BODY, each=[PURCHASE, EAGER, PURCHASE.options(orm.load_only(Purchase.version)).with_for_update()])
+@operation("refused", during=IN_THE_BODY, each=[
+    VERSIONED,
+    VERSIONED.with_for_update(),
+    VERSIONED.options(orm.load_only(VersionedPurchase.version)).with_for_update(),
+])
 def version_of_a_read_in_the_block(session, wallet, purchase, query):
-    amount = purchase.amount + 10
+    amount = (versioned := session.scalar(VERSIONED)).amount + 10
     with session.bind.begin() as rival:
         rival.exec_driver_sql(EDIT)
     session.scalar(query)
-    return set_amount(session, purchase, amount)
+    return set_amount(session, versioned, amount)
 
 
-@operation([5], query=WALLET, each=[orm.selectinload, orm.joinedload, orm.subqueryload])
+@operation([5], each=[orm.selectinload, orm.joinedload, orm.subqueryload])
 def filtered_eager_load(session, wallet, purchase, loader):
     return amounts(session.scalars(WALLET.options(loader(NOT_FREE))).unique().one())
 
 
-@operation([0, 5], each=OTHER_FILTERS)
+@operation([0, 5], in_asyncio=INVALID, query=EAGER, each=OTHER_FILTERS)
 def filter_on_a_collection_that_the_block_has_read(session, wallet, purchase, query):
     purchases = without_io(session, wallet, "purchases")
     session.scalars(query).unique().one()
@@ -163,10 +174,10 @@ def row_lock_on_a_collection(session, wallet, purchase, query):
 
 
 for query in (EAGER, FILTERED, EAGER.options(orm.with_loader_criteria(Purchase, lambda model: model.amount > 0))):
-    operation(5, blocking=9, query=query, during=BUY, each=[query])(row_lock_on_a_collection)
+    operation(5, blocking=9, in_asyncio=INVALID, query=query, during=BUY, each=[query])(row_lock_on_a_collection)
 
 
-@operation([[0, 5]], query=WALLET)
+@operation([[0, 5]])
 def stream_with_an_eager_load(session, wallet, *_):
     return [amounts(each) for each in session.scalars(EAGER.execution_options(yield_per=10))]
 
@@ -184,11 +195,11 @@ def changes_around_a_query(session, wallet, purchase, autoflush):
     return wallet.spent, wallet.settings, amounts(wallet)
 
 
-@operation((0, 2), each=[PURCHASE, WALLET.options(orm.load_only(Wallet.settings)), WALLET.where(sa.false()), WALLET.where(sa.text("missing"))])
+@operation(0, each=[PURCHASE, WALLET.options(orm.load_only(Wallet.settings)), WALLET.where(sa.false()), WALLET.where(sa.text("missing"))])
 def attributes_that_a_query_does_not_return(session, wallet, purchase, query):
     with contextlib.suppress(sa.exc.DBAPIError), session.connection().begin_nested():
         session.scalar(query)
-    return without_io(session, wallet, "spent"), len(without_io(session, wallet, "purchases"))
+    return without_io(session, wallet, "spent")
 
 
 @operation(11)
@@ -212,28 +223,22 @@ def rollback_signal(session, wallet, *_):
         return other.scalar(sa.select(Wallet.spent))
 
 
+@operation([0, 5])
+def statement_that_changes_a_collection_that_the_block_has_read(session, wallet, *_):
+    amounts(wallet)
+    session.execute(sa.text(BUY))
+    return amounts(session.scalar(EAGER))
+
+
 # The exceptions.
 
 
-@operation("refused", blocking=10, before=EDIT)
-def version_from_before_the_claim(session, wallet, purchase, _):
-    return set_amount(session, purchase, 10)
-
-
-@operation("refused", in_asyncio=10, during=IN_THE_BODY)
-def version_from_before_a_row_lock(session, wallet, purchase, _):
-    amount = purchase.amount + 10
-    with session.bind.begin() as rival:
-        rival.exec_driver_sql(EDIT)
-    return set_amount(session, session.scalar(PURCHASE.with_for_update()), amount)
-
-
-@operation([0, 5], blocking=[5], in_asyncio=[0, 5], each=OTHER_FILTERS)
+@operation([0, 5], blocking=[5], in_asyncio=INVALID, query=EAGER, each=OTHER_FILTERS)
 def filter_on_a_collection_that_was_loaded(session, wallet, purchase, query):
     return amounts(session.scalars(query).unique().one())
 
 
-@operation([5], blocking=[0, 5], in_asyncio=[5], query=FILTERED, each=[
+@operation([5], blocking=[0, 5], in_asyncio=INVALID, query=FILTERED, each=[
     EAGER,
     WALLET.options(orm.selectinload(Wallet.purchases.and_(Purchase.amount > -1))),
 ])
@@ -241,21 +246,14 @@ def wider_filter_on_a_collection_that_was_loaded(session, wallet, purchase, quer
     return amounts(session.scalar(query))
 
 
-@operation([5], blocking=[0, 5], query=WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)))
+@operation([5], blocking=[0, 5], in_asyncio=INVALID, query=WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)))
 def filter_from_before_the_claim(session, wallet, *_):
     return amounts(wallet)
 
 
-@operation([5], in_asyncio=[0, 5], query=WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)))
+@operation([5], in_asyncio=INVALID, query=WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)))
 def repeated_filter_from_before_the_claim(session, *_):
     return amounts(session.scalars(WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases))).unique().one())
-
-
-@operation([0, 5], in_asyncio=[0, 5, 9])
-def statement_that_changes_a_collection_that_the_block_has_read(session, wallet, *_):
-    amounts(wallet)
-    session.execute(sa.text(BUY))
-    return amounts(session.scalar(EAGER))
 
 
 @operation(3, blocking=None, in_asyncio=3, query=WALLET.options(orm.with_expression(Wallet.rank, sa.literal(3))))
@@ -300,16 +298,14 @@ def test_a_used_session_differs_only_as_the_manual_says(is_async, database, data
 
     def load(session, each):
         reset()
-        loaded = session.scalars(each.query).unique().one(), session.get(Purchase, 1)
-        write(each.before)
-        return loaded
+        return session.scalars(each.query).unique().one(), session.get(Purchase, 1)
 
     def work(session, each, loaded):
         write(each.during)
         return each.body(session, *loaded, each.argument)
 
     async def result(engine, each, is_fenced):
-        with contextlib.suppress(orm.exc.StaleDataError):
+        try:
             if is_async:
                 async with AsyncSession(engine) as session:
                     loaded = await session.run_sync(load, each)
@@ -319,7 +315,10 @@ def test_a_used_session_differs_only_as_the_manual_says(is_async, database, data
                 loaded = load(session, each)
                 with fenced_transaction(session, leases[1]) if is_fenced else contextlib.nullcontext():
                     return work(session, each, loaded)
-        return "refused"
+        except orm.exc.StaleDataError:
+            return "refused"
+        except InvalidArgumentError:
+            return INVALID
 
     async def main():
         engine = (create_async_engine if is_async else sa.create_engine)(engine_url(database_url, is_async))
@@ -350,13 +349,13 @@ def in_session(database_url, reset):
 @on_databases("postgresql")
 def test_a_row_lock_refreshes_after_each_claim_while_other_tasks_read(in_session, other, leases):
     async def body(session):
-        wallet = await session.scalar(EAGER)
+        wallet = await session.scalar(WALLET)
         for spent in (1, 2):
             await claim_fence_async(session, leases[1])
             run(other, SPEND)
-            query = asyncio.create_task(session.scalar(EAGER.with_for_update()))
+            query = asyncio.create_task(session.scalar(WALLET.with_for_update()))
             while not query.done():
-                assert amounts(wallet) == [0, 5] and wallet.spent <= spent
+                assert wallet.spent <= spent
                 await asyncio.sleep(0)
             assert query.result().spent == spent
             await session.commit()
@@ -369,8 +368,8 @@ def test_a_row_lock_refreshes_after_each_claim_while_other_tasks_read(in_session
 @pytest.mark.parametrize(("change", "expected"), [("add", [0, 5, 9]), ("delete", [5])])
 def test_a_query_leaves_a_collection_alone_once_the_block_has_written_to_its_table(change, expected, query, in_session, leases):
     async def body(session):
-        wallet = await session.scalar(EAGER)
         async with fenced_transaction(session, leases[1]):
+            wallet = await session.scalar(EAGER)
             if change == "add":
                 session.add(purchase := Purchase(id=3, wallet_id=1, amount=9))
             else:
@@ -398,19 +397,6 @@ def test_a_query_refreshes_a_reference_although_the_block_has_written_to_its_tab
             await session.execute(sa.text("UPDATE refund SET purchase_id = 2"))
             await session.scalar(query.with_for_update())
             assert (refund.purchase_id, refund.purchase.id) == (2, 2)
-
-    in_session(body)
-
-
-@pytest.mark.filterwarnings("ignore:.*noload")
-@pytest.mark.parametrize("target", [Wallet.purchases, "*"])
-def test_noload_keeps_a_reloaded_collection(target, in_session, leases):
-    async def body(session):
-        wallet = await session.scalar(EAGER)
-        async with fenced_transaction(session, leases[1]):
-            await session.execute(Wallet.__table__.update().values(spent=1))
-            await session.scalar(WALLET.options(orm.noload(target)))
-            assert (wallet.spent, amounts(wallet)) == (1, [0, 5])
 
     in_session(body)
 
@@ -469,7 +455,7 @@ def test_a_query_refreshes_only_the_objects_and_columns_that_it_returns(kind, ke
 
 def test_a_block_keeps_no_object_in_its_session(in_session, leases):
     async def body(session):
-        reference = weakref.ref(wallet := await session.scalar(EAGER))
+        reference = weakref.ref(wallet := await session.scalar(WALLET))
         async with fenced_transaction(session, leases[1]):
             del wallet
             gc.collect()
@@ -485,61 +471,78 @@ def test_the_claim_drops_a_change_in_place_that_the_session_does_not_know_of(eng
             assert wallet.settings == {}
 
 
-@pytest.fixture
-def warnings(caplog, reset):
-    _sqlalchemy_warnings._warn_once.cache_clear()
-    return lambda words: sum(words in message for message in caplog.messages)
-
-
 @pytest.mark.parametrize("begins", [False, True])
-def test_a_change_that_was_flushed_before_the_first_claim_is_logged_once(begins, engine, other, leases, warnings):
-    for is_covered, count in [(True, 0), (False, 1), (False, 1)]:
+def test_a_change_that_was_flushed_before_the_first_claim_is_refused(begins, engine, other, leases, reset):
+    def spend(is_covered):
         with orm.Session(engine) as session, session.begin() if begins else contextlib.nullcontext():
             if is_covered:
                 claim_fence(session, leases[1])
-            (wallet := session.scalar(WALLET)).spent += 1
-            wallet.purchases.append(Purchase(amount=1))
+            session.scalar(WALLET).spent += 1
+            (wallet := session.scalar(WALLET)).purchases.append(Purchase(amount=1))
+            wallet.spent += 1
             session.flush()
             with fenced_transaction(session, leases[1]):
-                assert warnings("flushed before") == warnings("a change to Wallet was flushed") == count
-    assert run(other, "SELECT spent FROM wallet") == [3]
+                pass
+
+    spend(is_covered=True)
+    with pytest.raises(InvalidArgumentError, match="flushed a change to a Wallet"):
+        spend(is_covered=False)
+    assert run(other, "SELECT spent FROM wallet") == [2]
 
 
-def test_a_claim_on_the_connection_of_a_used_session_is_logged_once(engine, other, leases, warnings):
+def test_rows_that_the_transaction_has_created_are_not_refused(engine, other, leases, reset):
+    with orm.Session(engine) as session:
+        session.add(purchase := VersionedPurchase(id=3, amount=1))
+        session.flush()
+        set_amount(session, purchase, 2)
+        with fenced_transaction(session, leases[1]):
+            purchase.amount += 1
+    assert run(other, "SELECT amount FROM purchase WHERE id = 3") == [3]
+
+
+def test_a_versioned_object_from_before_the_claim_is_refused_until_it_expires(engine, other, leases, reset):
+    with orm.Session(engine) as session:
+        purchase = session.scalar(VERSIONED)
+        with pytest.raises(InvalidArgumentError, match="VersionedPurchase, whose version check"), fenced_transaction(session, leases[1]):
+            purchase.amount = 10
+        session.commit()
+        with fenced_transaction(session, leases[1]):
+            purchase.amount += 1
+    assert run(other, "SELECT amount FROM purchase WHERE id = 1") == [1]
+
+
+def test_a_claim_on_the_connection_of_a_used_session_is_refused(engine, leases, reset):
     with orm.Session(engine) as unrelated, orm.Session(engine) as session:
         kept = [unrelated.scalar(WALLET)]
         for _ in range(2):
             claim_fence(session.connection(), leases[1])
             kept.append(wallet := session.scalar(WALLET))
-        assert warnings("already loaded") == 0
-        for spent in range(2):
-            session.commit()
-            session.refresh(wallet)
-            run(other, SPEND)
+        session.commit()
+        session.refresh(wallet)
+        with pytest.raises(InvalidArgumentError, match="has loaded a Wallet.*pass the session"):
             claim_fence(session.connection(), leases[1])
-            assert (warnings("already loaded Wallet"), session.scalar(WALLET).spent) == (1, spent)
 
 
-@pytest.mark.parametrize(("query", "count"), [(WALLET, 0), (EAGER, 1), (WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases)), 1)])
-def test_a_collection_that_a_claim_reloads_is_logged_once(query, count, in_session, leases, warnings):
+@pytest.mark.parametrize("query", [EAGER, WALLET.join(NOT_FREE).options(orm.contains_eager(Wallet.purchases))])
+def test_an_async_sessions_loaded_collection_is_refused_and_kept(query, in_session, leases):
     async def body(session):
         wallet = (await session.scalars(query)).unique().one()
-        for _ in range(2):
-            async with fenced_transaction(session, leases[1]):
-                wallet.spent += 1
-
-    in_session(body)
-    assert warnings("open the ORM session inside the lock") == warnings("the collection Wallet.purchases") == count
-
-
-def test_a_collection_that_is_loaded_after_the_claim_or_in_a_blocking_session_is_not_logged(engine, in_session, leases, warnings):
-    async def body(session):
+        before = amounts(wallet)
+        with pytest.raises(InvalidArgumentError, match=r"the collection Wallet\.purchases.*expunge_all"):
+            await claim_fence_async(session, leases[1])
+        assert amounts(wallet) == before
+        await session.commit()
+        session.expunge_all()
         async with fenced_transaction(session, leases[1]):
             assert amounts(await session.scalar(EAGER)) == [0, 5]
 
     in_session(body)
-    with orm.Session(engine) as session:
+
+
+def test_a_blocking_sessions_collection_is_read_again(engine, other, leases, reset):
+    with orm.Session(engine, expire_on_commit=False) as session:
         wallet = session.scalar(EAGER)
+        session.commit()
+        run(other, BUY)
         with fenced_transaction(session, leases[1]):
-            assert amounts(wallet) == [0, 5]
-    assert warnings("collection") == 0
+            assert amounts(wallet) == [0, 5, 9]

@@ -1,5 +1,4 @@
 import java.nio.file.Path
-import java.time.Duration
 import kotlin.io.path.readText
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertTrue
@@ -21,13 +20,18 @@ class ManualTest {
     }
 
     @Test
-    fun kotlinsOwnRunTakesNoPermit() = Client.create("memory://run").use { client ->
-        assertEquals(4, client.semaphore("gpu", 4).run { available() })
+    fun runTakesAPermit() = Client.create("memory://run").use { client ->
+        val gpu = client.semaphore("gpu", 4)
+        var available = 0
+        gpu.run<Throwable> { available = gpu.available() }
+        assertEquals(3, available)
     }
 
     @Test
-    fun kotlinsOwnRunIgnoresASchedule() = Client.create("memory://schedule").use { client ->
-        assertEquals(2, (1..2).sumOf { client.scheduled("report").every(Duration.ofDays(1)).run { 1 } })
+    fun runFollowsASchedule() = Client.create("memory://schedule").use { client ->
+        var runs = 0
+        repeat(2) { client.scheduled("report").cron("@yearly").tz("UTC").run<Throwable> { runs++ } }
+        assertEquals(1, runs)
     }
 
     @Test

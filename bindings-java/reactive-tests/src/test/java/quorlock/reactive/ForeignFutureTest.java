@@ -1,37 +1,41 @@
 package quorlock.reactive;
 
-import static org.junit.jupiter.api.Assertions.assertEquals;
-import static quorlock.testbed.Await.until;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import io.smallrye.mutiny.Uni;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.logging.Logger;
 import kotlinx.coroutines.CompletableDeferredKt;
 import kotlinx.coroutines.Job;
 import org.junit.jupiter.api.Test;
 import quorlock.Client;
+import quorlock.InvalidArgumentException;
 import reactor.core.publisher.Mono;
 
 class ForeignFutureTest {
     @Test
-    void aBodyThatReturnsAnotherLibrarysFutureGetsAWarning() {
-        List<String> names = new CopyOnWriteArrayList<>();
-        Logger logger = Logger.getLogger("quorlock");
-        logger.setFilter(record -> record.getMessage().contains("unfinished work")
-                && names.add(record.getMessage().replaceAll(".* name=(\\w+) .*", "$1")));
+    void anotherLibrarysUnfinishedWorkIsRefused() {
+        List<Object> unfinished = List.of(
+                io.vertx.core.Promise.promise().future(),
+                CompletableDeferredKt.CompletableDeferred((Job) null),
+                scala.concurrent.Promise.apply().future(),
+                Mono.never(),
+                Uni.createFrom().nothing());
         try (Client client = Client.create("memory://futures")) {
-            client.lock("vertx").call(lease -> io.vertx.core.Promise.promise().future());
-            client.lock("kotlin").call(lease -> CompletableDeferredKt.CompletableDeferred((Job) null));
-            client.lock("scala").call(lease -> scala.concurrent.Promise.apply().future());
-            client.lock("reactor").call(lease -> Mono.never());
-            client.lock("mutiny").call(lease -> Uni.createFrom().nothing());
-            client.lock("java").call(lease -> new CompletableFuture<String>()).complete("done");
-            until("the last warning is logged", () -> names.contains("java"));
-            assertEquals(List.of("vertx", "kotlin", "scala", "reactor", "mutiny", "java"), names);
-        } finally {
-            logger.setFilter(null);
+            for (Object work : unfinished) {
+                assertThrows(InvalidArgumentException.class, () -> client.lock("job").call(lease -> work), work.getClass().getName());
+            }
+        }
+    }
+
+    @Test
+    void anotherLibrarysFinishedFutureIsReturned() {
+        List<Object> finished = List.of(
+                io.vertx.core.Future.succeededFuture(1), CompletableDeferredKt.CompletableDeferred(1), scala.concurrent.Future.successful(1));
+        try (Client client = Client.create("memory://finished")) {
+            for (Object future : finished) {
+                assertSame(future, client.lock("job").call(lease -> future));
+            }
         }
     }
 }

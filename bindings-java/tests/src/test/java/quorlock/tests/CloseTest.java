@@ -21,19 +21,17 @@ import quorlock.LostReason;
 
 class CloseTest extends ServerTest {
     @Test
-    void closeReleasesOnlyTheCallersOwnLeases() throws InterruptedException {
+    void closeFreesNoLock() throws InterruptedException {
         Lease own = client.lock("own").acquire();
         Lease passedOn = new Worker<>(client.lock("passed-on")::acquire).join();
         Lease async = client.lock("async").acquireAsync().join();
         client.close();
-        assertFalse(testbed.isHeld("own"));
-        for (Lease lease : List.of(passedOn, async)) {
+        for (Lease lease : List.of(own, passedOn, async)) {
             assertTrue(testbed.isHeld(lease.name()), lease::name);
             assertEquals(Optional.of(LostReason.CLOSED), lease.lostReason());
             assertThrows(LockLostException.class, lease::close);
             assertFalse(testbed.isHeld(lease.name()), lease::name);
         }
-        assertEquals(Optional.of(LostReason.CLOSED), own.lostReason());
     }
 
     @Test

@@ -4,11 +4,15 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static quorlock.testbed.Await.until;
 
+import java.lang.ref.WeakReference;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.Tag;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import quorlock.Client;
@@ -57,6 +61,31 @@ class ExitTest extends ServerTest {
             thread.start();
             return lease.join();
         }
+    }
+
+    /** Checks that it is the only instance, and exits after its lease and client have been collected. */
+    static final class SingleInstance {
+        private static final Logger LOGGER = Logger.getLogger("quorlock");
+
+        private SingleInstance() {}
+
+        public static void main(String[] args) throws Exception {
+            AtomicBoolean warned = new AtomicBoolean();
+            LOGGER.setFilter(record -> record.getMessage().startsWith("a lease was dropped") && warned.compareAndSet(false, true));
+            WeakReference<Lease> lease = new WeakReference<>(Client.builder(args[0]).ttl(Duration.ofMinutes(30)).build().lock("job").acquire());
+            until("the lease is collected", () -> {
+                System.gc();
+                return lease.refersTo(null) && warned.get();
+            });
+        }
+    }
+
+    @Test
+    void theExitReleasesACollectedLease() throws Exception {
+        try (Jvm jvm = Jvm.run(List.of(), SingleInstance.class, url)) {
+            jvm.awaitExit(0);
+        }
+        until("the lock is free", () -> !testbed.isHeld("job"));
     }
 
     @ParameterizedTest

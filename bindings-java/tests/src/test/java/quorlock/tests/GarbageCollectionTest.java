@@ -23,25 +23,30 @@ class GarbageCollectionTest extends ServerTest {
         });
     }
 
+    /** Returns once a lease that was dropped after all others has been collected. */
+    private void collectLeases() {
+        long before = client.stats().abandoned();
+        assertTrue(client.lock("witness " + before).renew(false).acquire().held());
+        collectUntil("a later lease is collected", () -> client.stats().abandoned() > before);
+    }
+
     @Test
-    void aCollectedLeaseIsCountedButNotReleased() {
-        assertTrue(client.lock("job").acquire().held());
+    void aCollectedLeaseWithoutRenewalIsCountedButNotReleased() {
+        assertTrue(client.lock("job").renew(false).acquire().held());
         collectUntil("the lease is collected", () -> client.stats().abandoned() == 1);
         client.close();
         assertTrue(testbed.isHeld("job"));
     }
 
     @Test
-    void aLeadersLeaseAndAWatchedOneAreNotCollectedWhileTheyAreHeld() {
+    void aRenewedLeaseIsHeldAfterItsCollection() {
+        assertTrue(client.lock("plain").acquire().held());
         assertTrue(client.election("blocking").campaign().held());
         assertTrue(client.election("async").campaignAsync().join().held());
         CompletableFuture<LostReason> lost = client.lock("watched").acquire().lost();
-        for (int witnesses = 1; witnesses <= 2; witnesses++) {
-            int expected = witnesses;
-            assertTrue(client.lock("witness " + witnesses).acquire().held());
-            collectUntil("a later lease is collected", () -> client.stats().abandoned() >= expected);
-        }
-        assertEquals(3, client.stats().holding());
+        collectLeases();
+        collectLeases();
+        assertEquals(4, client.stats().holding());
         assertFalse(lost.isDone());
         client.closeAsync(Duration.ZERO).join();
         assertEquals(LostReason.CLOSED, lost.join());
@@ -49,11 +54,12 @@ class GarbageCollectionTest extends ServerTest {
 
     @Test
     @Tag("slow")
-    void aCollectedLeaseExpires() {
-        assertTrue(client.lock("job").ttl(Duration.ofSeconds(5)).acquire().held());
-        collectUntil("the lease is collected", () -> client.stats().abandoned() == 1);
-        until("the lock expires", () -> !testbed.isHeld("job"));
-        assertEquals(0, client.stats().released());
+    void aCollectedLeaseOutlivesItsTtl() {
+        WeakReference<Lease> lease = new WeakReference<>(client.lock("job").ttl(Duration.ofSeconds(3)).acquire());
+        collectUntil("the lease is collected", () -> lease.refersTo(null));
+        assertTrue(other.lock("clock").ttl(Duration.ofSeconds(4)).renew(false).acquire().held());
+        until("a longer TTL has expired", () -> !testbed.isHeld("clock"));
+        assertTrue(testbed.isHeld("job"));
     }
 
     @Test

@@ -7,9 +7,11 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Instant;
+import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
+import quorlock.InvalidArgumentException;
 import quorlock.LockLostException;
 import quorlock.RunOnce;
 import quorlock.RunRecord;
@@ -31,6 +33,16 @@ class JobTest extends ServerTest {
         assertFalse(stored.ran());
         assertEquals("größe", stored.text().orElseThrow());
         assertFalse(testbed.isHeld("report"));
+    }
+
+    @Test
+    void aResultThatCannotBeStoredReachesOnlyTheCallerThatRanTheJob() {
+        for (String result : List.of("x".repeat(70_000), "half a pair \ud83d")) {
+            RunOnce job = client.runOnce("report " + result.length(), TTL);
+            assertEquals(result, job.call(lease -> result).text().orElseThrow());
+            assertThrows(InvalidArgumentException.class, () -> job.call(lease -> "again"));
+            assertThrows(InvalidArgumentException.class, job::result);
+        }
     }
 
     @Test

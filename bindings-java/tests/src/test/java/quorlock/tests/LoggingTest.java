@@ -1,7 +1,6 @@
 package quorlock.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static quorlock.testbed.Await.until;
 
@@ -54,18 +53,15 @@ class LoggingTest extends ServerTest {
     }
 
     @Test
-    void aNameIsEscapedInTheWarningsOfTheCoreAndOfJava() {
+    void aNameIsEscapedInWarnings() {
         BlockingQueue<String> lines = new LinkedBlockingQueue<>();
         Logger logger = Logger.getLogger("quorlock");
         logger.setFilter(record -> record.getMessage().contains("forged") && lines.add(record.getMessage()));
         try {
             String name = "a\nSEVERE: forged\u001b[2J";
-            assertFalse(client.lock(name).call(lease -> new CompletableFuture<String>()).isDone());
             client.lock(name).renew(false).acquire();
             client.breakLock(name);
-            for (String start : List.of("the body returned unfinished work", "lock broken")) {
-                until(start, () -> lines.stream().anyMatch(line -> line.startsWith(start)));
-            }
+            until("the warning is logged", () -> lines.stream().anyMatch(line -> line.startsWith("lock broken")));
             lines.forEach(line -> assertTrue(line.contains("name=a\\nSEVERE: forged\\u{1b}[2J "), line));
         } finally {
             logger.setFilter(null);

@@ -20,8 +20,8 @@ import quorlock.Client;
 
 /** Keeps {@link Operations} complete. */
 class OperationListTest {
-    /** It has no server and no scope. */
-    private static final Set<String> EXCUSED = Operations.methods("FenceGate admit");
+    /** The gate has no server and no scope. Each {@code run} only calls that of a lock or job. */
+    private static final Set<String> EXCUSED = Operations.methods("FenceGate admit\nSemaphore run\nScheduledJobBuilder run");
 
     /** Returns the jar's public methods, without those of exceptions, records, enums and interfaces, which only carry data or a body. */
     static List<Method> publicMethods() throws Exception {

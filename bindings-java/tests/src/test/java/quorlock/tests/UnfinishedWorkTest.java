@@ -2,36 +2,34 @@ package quorlock.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static quorlock.testbed.Await.until;
 
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
-import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
+import quorlock.InvalidArgumentException;
 
 class UnfinishedWorkTest extends ServerTest {
+    private void assertRefused(Executable call) {
+        String message = assertThrows(InvalidArgumentException.class, call).getMessage();
+        assertTrue(message.contains("returned an unfinished"), message);
+        assertFalse(testbed.isHeld("job"));
+    }
+
     @Test
-    void unfinishedWorkIsReturnedWithOneWarningForEachBody() {
-        List<String> names = new CopyOnWriteArrayList<>();
-        Logger logger = Logger.getLogger("quorlock");
-        logger.setFilter(record -> record.getMessage().contains("unfinished work")
-                && names.add(record.getMessage().replaceAll(".* name=(\\w+) .*", "$1")));
-        try {
-            for (int i = 0; i < 2; i++) {
-                assertEquals(List.of(1), client.lock("value").call(lease -> List.of(1)));
-                assertTrue(client.lock("done").call(lease -> CompletableFuture.completedStage(1)).toCompletableFuture().isDone());
-                assertFalse(client.lock("future").call(lease -> new CompletableFuture<String>()).isDone());
-                assertFalse(client.election("task").call(lease -> new FutureTask<>(() -> 1)).isDone());
-            }
-            assertEquals(1, client.lock("stream").callAsync(lease -> CompletableFuture.completedFuture(Stream.of(1))).join().count());
-            until("the last warning is logged", () -> names.contains("stream"));
-            assertEquals(List.of("future", "task", "stream"), names);
-        } finally {
-            logger.setFilter(null);
-        }
+    void unfinishedWorkIsRefused() {
+        assertRefused(() -> client.lock("job").call(lease -> new CompletableFuture<String>()));
+        assertRefused(() -> client.election("job").call(lease -> new FutureTask<>(() -> 1)));
+        assertRefused(() -> joinOrThrow(client.lock("job").callAsync(lease -> CompletableFuture.completedFuture(Stream.of(1)))));
+    }
+
+    @Test
+    void aFinishedFutureAndWorkInsideAListAreReturned() {
+        assertTrue(client.lock("job").call(lease -> CompletableFuture.completedStage(1)).toCompletableFuture().isDone());
+        assertEquals(1, client.lock("job").call(lease -> List.of(new CompletableFuture<String>())).size());
     }
 }
