@@ -249,6 +249,8 @@ private:
 class optional_lease : public std::optional<lease> {
 public:
     using std::optional<lease>::optional;
+    optional_lease() = default;
+    optional_lease(std::optional<lease> &&other) noexcept : std::optional<lease>(std::move(other)) {}
     explicit operator bool() const & noexcept { return has_value(); }
     // Name the lease, as in `if (auto lease = client.try_acquire(name))`.
     explicit operator bool() const && = delete;

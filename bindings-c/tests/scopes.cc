@@ -33,6 +33,7 @@ int main(int, char **argv) {
     using attempt = decltype(client.try_acquire("job"));
     static_assert(std::is_constructible_v<bool, attempt &> && !std::is_constructible_v<bool, attempt>);
     static_assert(std::is_convertible_v<attempt, std::optional<quorlock::lease>>);
+    static_assert(std::is_assignable_v<attempt &, std::optional<quorlock::lease>>);
     assert(throws<quorlock::busy>("another client holds it", [&] { return client.acquire("job", lock_options().wait(0s)); }));
     assert(client.within(lease).acquire("job").fence() == lease.fence() && lease.held());
     quorlock_lease *inner = nullptr;

@@ -23,8 +23,11 @@ function kindOfWork(value) {
 }
 
 /** @param {unknown} returned @param {string} kind */
-const unfinished = (returned, kind) =>
-  invalid('body', returned, `returned an unfinished ${kind}, which the lock would not protect: finish it in the body, or return it inside an object`)
+function unfinished(returned, kind) {
+  // Nothing else would close a file that nobody has begun to read.
+  if (returned instanceof Readable && returned.readableFlowing === null) returned.on('error', () => {}).destroy()
+  return invalid('body', returned, `returned an unfinished ${kind}, which the lock would not protect: finish it in the body, or return it inside an object`)
+}
 
 /**
  * Returns what a body returned, unless that is unfinished work.

@@ -2,6 +2,7 @@
 // A body that returns its work instead of doing it causes an error.
 const assert = require('node:assert/strict')
 const { Socket } = require('node:net')
+const { createReadStream } = require('node:fs')
 const { Duplex, PassThrough, Readable, pipeline } = require('node:stream')
 const test = require('node:test')
 const { createGzip } = require('node:zlib')
@@ -57,4 +58,13 @@ test('a job that returns a stream is done, and one that returns a function is no
   }
   await assert.rejects(once.run(assert.fail), { code: 'QUORLOCK_INVALID', message: /has already run/ })
   assert.equal((await scheduled.attempt(assert.fail, { at })).skipped, 'done')
+})
+
+test('a refused file stream is closed, unless something reads it', async (t) => {
+  const client = new Client('memory://streams')
+  t.after(() => client.close())
+  const [unread, piped] = [createReadStream(__filename), new Readable({ read() {} })]
+  piped.pipe(new PassThrough())
+  for (const stream of [unread, piped]) await assert.rejects(client.withLock('job', () => stream), { code: 'QUORLOCK_INVALID' })
+  assert.deepEqual([unread.destroyed, piped.destroyed], [true, false])
 })

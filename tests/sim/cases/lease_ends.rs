@@ -316,7 +316,8 @@ fn close_frees_no_lock() {
     for drain in [0, 1] {
         cases([Single, Quorum(3)], async || {
             let client = client().await;
-            let (lease, _forgotten) = (client.lock("a").acquire().await.unwrap(), client.lock("b").acquire().await.unwrap());
+            let (lease, _forgotten) =
+                (client.lock("a").acquire().await.unwrap(), client.lock("b").acquire().await.unwrap());
             client.close(secs(drain)).await.unwrap();
             advance(secs(20)).await;
             assert!(servers().all(|it| it.has("lock:{a}") && it.has("lock:{b}")));

@@ -63,7 +63,9 @@ impl SharedConfig {
             max_attempts: pick(rng, &[None, None, Some(1), Some(2)]),
             forgets: rng.bool(),
             rate_use,
-            strict: rate_use != Batch && rng.bool() && !matches!(plan.servers, Servers::Quorum(_) | Servers::Misconfigured),
+            strict: rate_use != Batch
+                && rng.bool()
+                && !matches!(plan.servers, Servers::Quorum(_) | Servers::Misconfigured),
         }
     }
 }

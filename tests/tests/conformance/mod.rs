@@ -65,30 +65,30 @@ mod slow {
         use super::super::run_all;
 
         scenarios! {
-            ["cluster"]:
-            atomic_binary_values atomic_closed atomic_compare_and_set atomic_counters atomic_counters_start
-            atomic_no_permission atomic_out_of_memory atomic_replace atomic_replace_large atomic_scripts_flushed
-            atomic_server_frozen atomic_server_gone atomic_transaction atomic_transaction_commands
-            atomic_transaction_conflict atomic_transfer atomic_ttl atomic_wrong_type_is_refused break_a_lock
-            break_shared_holders claim_window_invalid close_admits_holders close_drains close_ends_waits
-    close_keeps_an_export connection_cut
-            credentials_options credentials_rotate election election_and_job_invalid election_break_delay
-            election_break_delay_ends election_lock_delay election_run exact_keys export_and_adopt
-            export_that_is_too_late extend_after_expiry_is_lost extend_sets_and_never_adds extend_shorter
-            fence_exhausted fence_gate fence_reaches_the_data fence_rises fenced_values inspect inspect_foreign_keys
-            label late_release_is_lost late_write_is_undone lock_all locks_are_restored max_hold names names_invalid
-            not_reentrant out_of_memory plain_keys prefix prefix_of_the_fence rate_limit rate_limit_batch
-            rate_limit_in_order rate_limit_invalid rate_limit_strict rate_limit_together rate_limit_two_periods
-    rate_limit_zero
-            reconnect_keeps_the_lease reentrant reentrant_kinds reentrant_loss restart_guard run_once
-            run_once_after_a_failure run_once_attempts run_once_attempts_outlast run_once_forget_ends_delay
-            run_once_hangs
-    run_once_result_not_stored rw_lock rw_lock_invalid scheduled scheduled_again scheduled_attempts scheduled_clock_ahead
-            scheduled_invalid scheduled_overlap scheduled_takeover scheduled_ticks scripts_flushed semaphore
-            semaphore_invalid semaphore_more_permits semaphore_several server_frozen server_killed taken_lock_is_lost ttl_is_milliseconds
-            wait_ends_with_deletion wait_ends_with_release wait_that_ends_leaves_nothing wait_without_messages
-            wait_zero_is_busy within within_shared wrong_type_is_refused
-        }
+                ["cluster"]:
+                atomic_binary_values atomic_closed atomic_compare_and_set atomic_counters atomic_counters_start
+                atomic_no_permission atomic_out_of_memory atomic_replace atomic_replace_large atomic_scripts_flushed
+                atomic_server_frozen atomic_server_gone atomic_transaction atomic_transaction_commands
+                atomic_transaction_conflict atomic_transfer atomic_ttl atomic_wrong_type_is_refused break_a_lock
+                break_shared_holders claim_window_invalid close_admits_holders close_drains close_ends_waits
+        close_keeps_an_export connection_cut
+                credentials_options credentials_rotate election election_and_job_invalid election_break_delay
+                election_break_delay_ends election_lock_delay election_run exact_keys export_and_adopt
+                export_that_is_too_late extend_after_expiry_is_lost extend_sets_and_never_adds extend_shorter
+                fence_exhausted fence_gate fence_reaches_the_data fence_rises fenced_values inspect inspect_foreign_keys
+                label late_release_is_lost late_write_is_undone lock_all locks_are_restored max_hold names names_invalid
+                not_reentrant out_of_memory plain_keys prefix prefix_of_the_fence rate_limit rate_limit_batch
+                rate_limit_in_order rate_limit_invalid rate_limit_strict rate_limit_together rate_limit_two_periods
+        rate_limit_zero
+                reconnect_keeps_the_lease reentrant reentrant_kinds reentrant_loss restart_guard run_once
+                run_once_after_a_failure run_once_attempts run_once_attempts_outlast run_once_forget_ends_delay
+                run_once_hangs
+        run_once_result_not_stored rw_lock rw_lock_invalid scheduled scheduled_again scheduled_attempts scheduled_clock_ahead
+                scheduled_invalid scheduled_overlap scheduled_takeover scheduled_ticks scripts_flushed semaphore
+                semaphore_invalid semaphore_more_permits semaphore_several server_frozen server_killed taken_lock_is_lost ttl_is_milliseconds
+                wait_ends_with_deletion wait_ends_with_release wait_that_ends_leaves_nothing wait_without_messages
+                wait_zero_is_busy within within_shared wrong_type_is_refused
+            }
 
         pub mod every_version {
             use super::run_all;

@@ -193,7 +193,10 @@ fn only_the_holder_of_the_lease_can_store_a_result() {
         let large = client.run_once("large", HOUR, Default::default()).unwrap();
         large.finish(&ours(large.begin().await.unwrap()), Some(&[0; 65_537])).await.unwrap();
         for error in [large.result().await.unwrap_err(), large.begin().await.unwrap_err()] {
-            assert!(error.kind() == ErrorKind::Invalid && error.to_string().contains("job \"large\" has already run"), "{error}");
+            assert!(
+                error.kind() == ErrorKind::Invalid && error.to_string().contains("job \"large\" has already run"),
+                "{error}"
+            );
         }
         for (name, keep) in [("", HOUR), ("{a}:result", HOUR), ("a", Duration::MAX)] {
             let error = client.run_once(name, keep, Default::default()).unwrap_err();

@@ -23,8 +23,9 @@ fn a_future_or_a_lazy_iterator_is_refused_and_a_value_is_not() {
     assert_refused(client.election("a", Default::default()).unwrap().run(|_| pay()));
     assert_refused(client.scheduled("a").cron("* * * * *").build().unwrap().run(|_, _| Ok(pay())));
     assert_refused(client.atomic().transaction(["a"], Default::default(), |_| Ok(pay())));
-    assert_refused(quorlock_tests::run(client.as_async().lock("a").run(async |_| pay())));
-    assert_eq!(client.stats().acquired, 0);
+    let asynchronous = quorlock::Client::new("memory://unfinished-work").unwrap();
+    assert_refused(quorlock_tests::run(asynchronous.lock("a").run(async |_| pay())));
+    assert_eq!((client.stats().acquired, asynchronous.stats().acquired), (0, 0));
 
     struct FollowUp(Pin<Box<dyn Future<Output = ()>>>);
     drop(lock.run(|_| FollowUp(Box::pin(pay()))).unwrap().0);

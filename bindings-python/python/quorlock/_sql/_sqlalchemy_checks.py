@@ -10,7 +10,7 @@ from weakref import WeakSet
 
 from ._adapters import refuse
 
-_NEW_SESSION = "open the session inside the lock, or commit and call expunge_all() first"
+_NEW_SESSION = "open the session inside the lock, or commit, call expunge_all(), and load the objects again inside the block"
 
 _claimed: WeakSet[Any] = WeakSet()
 """The transactions that have a claim, which may cover whatever they have read or flushed since."""

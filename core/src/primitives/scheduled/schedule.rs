@@ -77,9 +77,9 @@ impl Schedule {
         let schedule = Schedule::parse(expression, || zone.map_or_else(default, Ok), invalid)?;
         schedule.latest(VALID_TIMES.start).ok_or_else(|| invalid("matches no date"))?;
         match &schedule {
-            Schedule::Cron(cron) if !has_zone && !expression::is_same_in_every_zone(&cron.regular) => {
-                Err(invalid("needs the time zone of your scheduler, such as UTC or Europe/Berlin: set tz"))
-            }
+            Schedule::Cron(cron) if !has_zone && !expression::is_same_in_every_zone(&cron.regular) => Err(invalid(
+                "needs the time zone of your scheduler, such as UTC or Europe/Berlin: set tz, or --tz for the command",
+            )),
             _ => Ok(schedule),
         }
     }
@@ -395,7 +395,7 @@ mod tests {
         let by_minute = ["@hourly", "0 * * * *", "*/2 * * * *", "*/10 * * * *", "*/30 * * * *"];
         let by_date = ["@daily", "* 3 * * *", "* * 1 * *", "* * L * *", "* * * jan *", "* * * * 1-5", "* * * * mon#1"];
         for expression in by_minute.into_iter().chain(by_date) {
-            assert!(Schedule::cron(expression, None, None).unwrap_err().message().ends_with("set tz"), "{expression}");
+            assert!(Schedule::cron(expression, None, None).unwrap_err().message().contains("set tz"), "{expression}");
         }
     }
 
