@@ -21,9 +21,9 @@ static void an_abandoned_lease_without_renewal_expires_with_its_ttl(void) {
 
 static void an_abandoned_lease_is_renewed_until_its_client_closes(void) {
     quorlock_client *client = patient_client(ask("servers 1"));
-    quorlock_lease_abandon(take(client, "a", lock_options(3000, LIMIT_MS)));
-    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 PTTL lock:{a}") < 2500);
-    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 PTTL lock:{a}") > 2500);
+    quorlock_lease_abandon(take(client, "a", lock_options(4000, LIMIT_MS)));
+    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 PTTL lock:{a}") < 3500);
+    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 PTTL lock:{a}") > 3500);
     GIVES(OK, quorlock_client_close(client, 0));
     UNTIL(LIMIT_MS, !is_taken("a"));
     quorlock_client_free(client);

@@ -61,8 +61,7 @@ test('a job that returns a stream is done, and one that returns a function is no
 })
 
 test('a refused file stream is closed, unless something reads it', async (t) => {
-  const client = new Client('memory://streams')
-  t.after(() => client.close())
+  const client = connect(t, 'memory://streams')
   const [unread, piped] = [createReadStream(__filename), new Readable({ read() {} })]
   piped.pipe(new PassThrough())
   for (const stream of [unread, piped]) await assert.rejects(client.withLock('job', () => stream), { code: 'QUORLOCK_INVALID' })

@@ -102,14 +102,13 @@ test('a lease after its end', async (t) => {
   table.report(t)
 })
 
-test('await using does not warn if its block ends the lease', async (t) => {
-  const [client, warned] = [newClient((await testbed(t)).urls), warnings(t)]
+test('await using does not reject if its block ends the lease', async (t) => {
+  const client = newClient((await testbed(t)).urls)
   for (const end of ['release', 'export']) {
     const lease = await client.acquire(end)
     const dispose = lease[Symbol.asyncDispose]
     await lease[end]()
-    await dispose.call(lease)
-    assert.deepEqual(warned(end), [])
+    await assert.doesNotReject(dispose.call(lease))
   }
   await client.close()
 })

@@ -256,7 +256,7 @@ def unwatched(plain: Any) -> int:
 def test_a_transaction_is_not_a_loop(client: Client) -> None:
     for atomic in client.atomic(), AsyncClient("memory://loop").atomic():
         with pytest.raises(InvalidArgumentError, match="pass the loop's body as a function"):
-            atomic.transaction("n")
+            _ = atomic.transaction("n")
 
 
 def test_an_exception_gives_up_at_once(bed: Bed, client: Client, plain: Any) -> None:
@@ -622,8 +622,13 @@ def test_between_several_servers_nothing_is_atomic(run: Run, bed: Bed) -> None:
 def test_a_closed_client(url: str, plain: Any) -> None:
     client = Client(url, server_timeout=PATIENT)
     atomic = client.atomic()
+
+    def close(tx: Transaction) -> None:
+        tx.queue("SET", "n", 1)
+        client.close()
+
     with pytest.raises(ClosedError):
-        atomic.transaction("n", lambda tx: (tx.queue("SET", "n", 1), client.close()))
+        atomic.transaction("n", close)
     asyncio.run(each_verb(Blocking(atomic), ClosedError, "closed"))
 
     async def main() -> None:
@@ -646,7 +651,8 @@ def test_a_transaction_is_of_no_use_in_a_forked_child(client: Client, plain: Any
     atomic = client.atomic()
 
     def child(tx: Transaction) -> int:
-        for call in (lambda: tx.get("n"), lambda: tx.queue("SET", "n", 2)):
+        calls: list[Callable[[], object]] = [lambda: tx.get("n"), lambda: tx.queue("SET", "n", 2)]
+        for call in calls:
             with pytest.raises(ClosedError, match="in process"):
                 call()
         atomic.transaction("m", lambda mine: mine.queue("INCR", "m"))

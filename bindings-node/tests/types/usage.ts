@@ -210,7 +210,7 @@ export async function uses(client: Client, signal: AbortSignal) {
   await election.campaign({ wait: 5 })
 
   const options = { keep: 60_000, retryAfter: 1_000, atLeastFor: 1_000 }
-  const result: Buffer | null = await client.runOnce('nightly', { ...options, signal }, async () => 'done')
+  const result: string | null = await client.runOnce('nightly', { ...options, signal }, async () => 'done')
   await client.runOnce('nightly', options, () => {})
   const job: RunOnce = client.runOnce('nightly', options)
   const again: Buffer | null = await job.run((lease) => Buffer.from(lease.name), { signal })
@@ -220,13 +220,13 @@ export async function uses(client: Client, signal: AbortSignal) {
   client.runOnce('nightly', {})
   const report: { sent: number; at: string } | null = await job.run(async () => ({ sent: 3, at: new Date() }))
   const sent: { sent: number } | null | undefined = await job.result<{ sent: number }>()
-  const whole: Buffer | null | undefined = await job.run<string>(async () => 'text')
+  const whole: string | null | undefined = await job.run<string>(async () => 'text')
   const { how, value }: JobOutcome<number> = await job.attempt(() => 42, { signal })
   const ways: 'ran' | 'kept' | 'skipped' = how
   const body: JobBody = () => 'text'
-  const bytes: Buffer | null = await client.runOnce('nightly', { ...options, busy: 'skip', maxHold: 1_000, maxAttempts: 3 }, body)
-  // @ts-expect-error: all callers get a Buffer
-  const text: string | null = await job.run(() => 'text')
+  const bytes: string | Buffer | null = await client.runOnce('nightly', { ...options, busy: 'skip', maxHold: 1_000, maxAttempts: 3 }, body)
+  // @ts-expect-error: all callers get a string
+  const text: Buffer | null = await job.run(() => 'text')
   // @ts-expect-error: raise or skip
   client.runOnce('nightly', { keep: 1, busy: 'wait' })
   const results = { result, again, kept, report, sent, whole, value, ways, bytes, text }

@@ -33,7 +33,7 @@ Scores: TypeAlias = Mapping[str, float] | Mapping[bytes, float] | Mapping[int, f
 Progress: TypeAlias = Callable[[int], object]
 """Told how much has been written so far."""
 
-NO_BODY: Any = None
+NO_BODY: Any = lambda _: None  # noqa: E731
 """The default of a transaction's body, so that omitting it raises an error with the remedy."""
 
 
@@ -69,7 +69,7 @@ class BaseAtomic(ProcessBound):
     ) -> _quorlock.Attempts:
         """Check the arguments of a transaction. Nothing is sent yet."""
         if body is NO_BODY:
-            raise InvalidArgumentError("body = None: is required, because a transaction is not a loop: pass the loop's body as a function")
+            raise InvalidArgumentError("body = (missing): is required, because a transaction is not a loop: pass the loop's body as a function")
         check_body(body, asynchronous=asynchronous)
         return self._native.begin(keys if isinstance(keys, str) else tuple(islice(keys, _quorlock.MAX_KEYS + 1)), max_attempts, wait)
 

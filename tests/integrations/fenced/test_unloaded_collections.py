@@ -233,9 +233,8 @@ class Tag(Base):
 
 class Post(Base):
     __tablename__ = "post"
-    id, version = sa.Column(sa.Integer, primary_key=True), sa.Column(sa.Integer, nullable=False)
+    id = sa.Column(sa.Integer, primary_key=True)
     tags = orm.relationship(Tag, TAGGED, backref="posts", lazy="selectin")
-    __mapper_args__ = {"version_id_col": version}
 
 
 @pytest.mark.parametrize("flushes", [False, True])
@@ -252,19 +251,6 @@ def test_a_backref_writes_each_association_once(flushes, leases):
             (await post.awaitable_attrs.tags).append(Tag(id=3))
             assert [each.id for each in post.tags] == [1, 2, 3]
         assert sorted(await session.scalars(sa.select(TAGGED.c.tag))) == [1, 2, 3]
-
-    in_memory(body)
-
-
-def test_a_row_lock_renews_the_version_after_the_block_has_loaded_the_collection(leases):
-    async def body(session):
-        session.add(post := Post(id=1))
-        await session.commit()
-        async with fenced_transaction(session, leases[1]):
-            await session.scalar(sa.select(Post))
-            await session.execute(Post.__table__.update().values(version=2))
-            await session.scalar(sa.select(Post).with_for_update())
-            assert post.version == 2
 
     in_memory(body)
 

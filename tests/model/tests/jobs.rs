@@ -42,7 +42,8 @@ fn job_must_confirm_its_locks_after_the_last_wait() {
 
 #[test]
 fn shared_job_must_confirm_the_turnstile() {
-    assert_eq!(violated_invariant("s x", 1, without(Step::ConfirmPlain)), Some(EXCLUSION));
+    assert_eq!(violated_invariant("s x", 1, without(Step::ConfirmPlain)), Some(FENCE_ORDER));
+    assert_eq!(violated_invariant("s o", 1, without(Step::ConfirmPlain)), Some(EXCLUSION));
 }
 
 #[test]

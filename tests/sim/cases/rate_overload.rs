@@ -157,6 +157,9 @@ fn a_correction_neither_delays_its_call_nor_is_sent_again() {
         let client = client().await;
         let limit = limit_of(&client, Bucket, secs(3_600));
         spend_on_a_minority(&limit).await;
+        // This loads the script of a correction.
+        assert!(limit.take(1).await.unwrap().allowed);
+        advance(ms(10)).await;
         let start = now();
         assert!(takes(2..=2, limit.take(1)).await.unwrap().allowed);
         advance(ms(1)).await;
