@@ -32,6 +32,9 @@ public class Shop {
     @PostMapping("/buy-through-facade")
     public void buyThroughFacade() {
         Item item = items.findById(1L).orElseThrow();
-        work.withoutTransaction(() -> items.save(item));
+        work.withoutTransaction(() -> {
+            item.quantity--;
+            items.save(item);
+        });
     }
 }

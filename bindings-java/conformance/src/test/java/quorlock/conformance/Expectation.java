@@ -70,7 +70,6 @@ final class Expectation {
     private void checkResult(String expected) {
         if (outcome.error() != null && ERRORS.containsKey(expected)) {
             assertInstanceOf(ERRORS.get(expected), outcome.error(), outcome.error().getMessage());
-            assertEquals(expected.equals("conflict"), outcome.error() instanceof ConflictException, outcome.error().getMessage());
         } else if (outcome.success() instanceof Duration duration) {
             assertInRange(expected, duration.toMillis());
         } else {

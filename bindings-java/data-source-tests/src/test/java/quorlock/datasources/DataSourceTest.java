@@ -21,21 +21,16 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
-import java.util.function.Supplier;
-import java.util.regex.Pattern;
 import javax.sql.DataSource;
 import org.apache.shardingsphere.driver.api.yaml.YamlShardingSphereDataSourceFactory;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.aop.AopAutoConfiguration;
 import org.springframework.boot.jdbc.autoconfigure.DataSourceTransactionManagerAutoConfiguration;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.boot.transaction.autoconfigure.TransactionAutoConfiguration;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.NestedExceptionUtils;
@@ -235,25 +230,17 @@ class DataSourceTest {
     }
 
     @Test
-    @ExtendWith(OutputCaptureExtension.class)
-    void aCallThatReleasesBeforeItsCallersDsTransactionalCommitsWarnsOnce(CapturedOutput log) throws SQLException {
+    void aCallThatWouldReleaseBeforeItsCallersDsTransactionalCommitsIsRefused() throws SQLException {
         application("dynamic-datasource", database("mysql")).withBean(DynamicSales.class).run(context -> {
             DynamicSales sales = context.getBean(DynamicSales.class);
-            Supplier<List<String>> warned = () -> Pattern.compile("Sales\\.(\\w+) runs in its caller's @DSTransactional")
-                    .matcher(log.getAll()).results().map(line -> line.group(1)).toList();
             sales.step("stock");
             sales.unfenced(() -> sales.step("stock"));
-            assertThrows(IllegalTransactionStateException.class, () -> sales.withoutLock(() -> sales.fenced(() -> {})));
-            assertEquals(List.of(), warned.get());
-
-            sales.unfenced(() -> sales.step("other"));
-            assertEquals(List.of("step"), warned.get());
-            sales.withoutLock(() -> {
-                sales.step("stock");
-                sales.unfenced(() -> {});
+            List<Runnable> calls = List.of(() -> sales.unfenced(() -> sales.step("other")), () -> sales.withoutLock(() -> sales.step("stock")),
+                    () -> sales.withoutLock(() -> sales.unfenced(() -> {})), () -> sales.withoutLock(() -> sales.fenced(() -> {})));
+            for (Runnable call : calls) {
+                assertTrue(assertThrows(IllegalTransactionStateException.class, call::run).getMessage().contains("its caller's @DSTransactional"));
                 assertFalse(context.getBean(Client.class).inspect("stock").held());
-            });
-            assertEquals(List.of("step", "unfenced"), warned.get());
+            }
         });
     }
 

@@ -16,6 +16,7 @@ import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -179,6 +180,13 @@ class AnnotationTest {
     @Composed
     static class WholeClass {}
 
+    static class Streaming {
+        @WithLock(name = "'job'")
+        public Stream<String> run() {
+            return Stream.empty();
+        }
+    }
+
     static class Reactive {
         @WithLock(name = "'a'")
         public Mono<String> run() {
@@ -229,6 +237,7 @@ class AnnotationTest {
             Initializing | without the proxy
             WholeClass   | belongs on methods
             Reactive     | its Mono would do the work after the release
+            Streaming    | its Stream would do the work after the release
             Deferred     | its CompletableFuture would
             Unquoted     | stock is neither text nor a parameter
             Template     | put text in single quotes

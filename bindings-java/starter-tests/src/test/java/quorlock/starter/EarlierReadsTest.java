@@ -15,7 +15,6 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.junit.jupiter.params.provider.MethodSource;
-import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.transaction.IllegalTransactionStateException;
 import quorlock.ConflictException;
@@ -29,7 +28,7 @@ import shop.Shelf;
 import shop.Wallet;
 import shop.Work;
 
-/** What a claim keeps, refreshes, refuses or warns of, if its caller has used the database already. */
+/** What a claim keeps, updates, refuses or warns of, if its caller has used the database already. */
 abstract class EarlierReadsTest extends SharedShopTest {
     EarlierReadsTest(Instance app) {
         super(app);
@@ -103,10 +102,6 @@ abstract class EarlierReadsTest extends SharedShopTest {
             entities.flush();
         };
         Contexts.assertContains(refusal(refusing, flush), "shop.Wallet");
-        Contexts.assertContains(refusal(refreshing, () -> {
-            flush.run();
-            entities.find(Wallet.class, 1L).balance--;
-        }), "(balance)");
     }
 
     @Test
@@ -134,35 +129,20 @@ abstract class EarlierReadsTest extends SharedShopTest {
         });
     }
 
-    @Test
-    void aRefreshThatCascadesToANewEntitysChangeIsAConflict() {
-        assertThrows(ConflictException.class, () -> inTransaction(() -> {
-            Wallet wallet = entities.merge(new Wallet());
-            entities.find(Purchase.class, 1L).wallet = wallet;
-            entities.flush();
-            jdbc.update("UPDATE purchase SET payer = 'them'");
-            wallet.balance++;
-            refreshing.fenced(() -> {});
-        }));
-    }
-
     @ParameterizedTest
     @EnumSource(names = {"PESSIMISTIC_READ", "PESSIMISTIC_WRITE"})
-    void aLockedRowEndsUpCurrentEvenIfTheSnapshotLacksIt(LockModeType lock) {
-        inView(() -> {
-            Wallet lookedUp = entities.find(Wallet.class, 1L);
-            meanwhile("UPDATE wallet SET tier = 'GOLD'");
-            inTransaction(() -> {
-                chargeMeanwhile();
-                meanwhile("INSERT INTO wallet (id, balance) VALUES (3, 900)");
-                Wallet inserted = entities.find(Wallet.class, 3L, lock);
-                entities.lock(lookedUp, lock);
-                refreshing.fenced(() -> {});
-                lookedUp.balance -= 100;
-                inserted.balance -= 100;
-            });
+    void aLockedRowIsNotSetBackToTheSnapshot(LockModeType lock) {
+        Runnable charge = () -> inTransaction(() -> {
+            chargeMeanwhile();
+            Wallet wallet = entities.find(Wallet.class, 1L, lock);
+            refreshing.fenced(() -> wallet.balance -= 100);
         });
-        assertEquals(List.of(800, 1000, 800), jdbc.queryForList("SELECT balance FROM wallet ORDER BY id", Integer.class));
+        if (isMySql) {
+            assertThrows(ConflictException.class, charge::run);
+        } else {
+            charge.run();
+        }
+        assertEquals(isMySql ? 900 : 800, balance());
     }
 
     @Test
@@ -176,8 +156,11 @@ abstract class EarlierReadsTest extends SharedShopTest {
             Receipt.Address address = receipt.address;
             refreshing.fenced(() -> assertSame(address, receipt.address));
         });
-        Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).address.city = "Rome"), "(address)");
-        Contexts.assertContains(refusal(refreshing, () -> entities.find(Receipt.class, saved.id).stops.get(0).city = "Rome"), "(stops)");
+        assertThrows(ConflictException.class, () -> atReadCommitted(() -> {
+            entities.find(Receipt.class, saved.id).stops.get(0).city = "Rome";
+            meanwhile("UPDATE receipt SET stops = '[]'");
+            refreshing.fenced(() -> {});
+        }));
     }
 
     /** docs/reference/spring.md lists this case. Hibernate takes such a value as changed, and so writes all columns before a query. */
@@ -199,29 +182,6 @@ abstract class EarlierReadsTest extends SharedShopTest {
         assertEquals(99, number(quantity), "the other sale is lost");
         assertThrows(IllegalTransactionStateException.class, () -> sellTwo.accept("fragile", refusing::fenced));
         assertEquals(99, number(quantity), "only the other sale has committed");
-    }
-
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void aRefreshedVersionWarnsOnceUnlessTheMethodWritesItsEntity(boolean joins, CapturedOutput log) {
-        Work work = start().bean(Work.class);
-        Consumer<Runnable> caller = joins ? this::atReadCommitted : this::inView;
-        Consumer<Consumer<Purchase>> call = method -> {
-            fillWallets();
-            caller.accept(() -> {
-                Purchase purchase = entities.find(Purchase.class, 1L);
-                payMeanwhile();
-                work.fenced(() -> method.accept(purchase));
-            });
-        };
-        String warning = "has refreshed the @Version of an outdated shop.Purchase";
-        long before = count(log, warning);
-        call.accept(purchase -> purchase.payer = "us");
-        call.accept(entities::remove);
-        assertEquals(before, count(log, warning));
-        call.accept(purchase -> {});
-        call.accept(purchase -> {});
-        assertEquals(before + 1, count(log, warning));
     }
 
     @Test

@@ -44,6 +44,17 @@ abstract class LibraryTest extends SharedShopTest {
 
     @ParameterizedTest
     @MethodSource("libraries")
+    void soDoesAReadInsideAnUnfencedCall(Library db) {
+        atReadCommitted(() -> {
+            assertEquals(1000, db.wallet().balance);
+            onAnotherThread(() -> charge(refreshing, db)).join();
+            refreshing.unfenced(() -> db.charge(db.wallet()));
+        });
+        assertEquals(800, balance());
+    }
+
+    @ParameterizedTest
+    @MethodSource("libraries")
     void theNextHolderWaitsForAStalledOneOrIsBusy(Library db) {
         Client client = app.bean(Client.class);
         AtomicReference<CompletableFuture<Void>> next = new AtomicReference<>();

@@ -12,4 +12,13 @@ class ManualTest {
         String service = source.substring(source.indexOf("@Service")).replace("${shop.wait:5s}", "5s");
         Contexts.assertContains(Files.readString(Testbed.ROOT.resolve("docs/frameworks/spring.md")), service);
     }
+
+    @Test
+    void theSpringPageShowsTheExamplesLookups() throws IOException {
+        String page = Files.readString(Testbed.ROOT.resolve("docs/frameworks/spring.md"));
+        String source = Files.readString(Testbed.ROOT.resolve("examples/shop/src/main/java/shop/Checkout.java")).replace("\n        ", "\n");
+        String[] parts = page.substring(page.indexOf("## Entities from before"), page.indexOf("## Properties")).split("```(java fragment)?", -1);
+        Contexts.assertContains(source, parts[1]);
+        Contexts.assertContains(source, parts[3]);
+    }
 }

@@ -23,15 +23,12 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
-import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.env.Environment;
 import org.springframework.integration.support.locks.LockRegistry;
-import org.springframework.integration.transaction.PseudoTransactionManager;
 import org.springframework.scheduling.annotation.EnableScheduling;
 import org.springframework.scheduling.annotation.Scheduled;
-import org.springframework.transaction.support.TransactionTemplate;
 import quorlock.Client;
 import quorlock.spring.boot.WithLock;
 import quorlock.testbed.Await;
@@ -73,15 +70,6 @@ class OperationsTest {
             HttpResponse<String> health = app.send("GET", "/actuator/health").join();
             assertEquals(503, health.statusCode());
             Contexts.assertContains(health.body(), url.substring("redis://".length()));
-        }
-    }
-
-    @Test
-    void aLockThatIsReleasedInsideATransactionWarns(CapturedOutput log) {
-        try (Instance app = Instance.start(Empty.class, "quorlock.url=" + url, Instance.WITHOUT_DATABASE)) {
-            new TransactionTemplate(new PseudoTransactionManager())
-                    .executeWithoutResult(status -> app.bean(Client.class).lock("stock").run(lease -> {}));
-            Await.until("the warning is logged", () -> log.getAll().contains("released before its Spring transaction commits"));
         }
     }
 

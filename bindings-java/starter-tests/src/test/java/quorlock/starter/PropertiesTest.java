@@ -80,7 +80,7 @@ class PropertiesTest {
         }
         Contexts.assertContains(metadata, "How long holders may take");
         Contexts.assertContains(metadata, "quorlock.fence.loaded-entities");
-        Contexts.assertContains(metadata, "Prefer refuse");
+        Contexts.assertContains(metadata, "What a claim does with the Hibernate entities");
         for (Method option : ClientBuilder.class.getMethods()) {
             if (option.getReturnType() == ClientBuilder.class && !option.getName().equals("credentials")) {
                 Contexts.assertContains(metadata, "quorlock." + option.getName().replaceAll("[A-Z]", "-$0").toLowerCase(Locale.ROOT));

@@ -100,7 +100,7 @@ class ReleaseAfterClaimTest {
                         shop.concurrentBuyersLoseNoUpdate(server.equals("postgresql"));
                         shop.joinedAndNestedCallsKeepTheLock();
                         shop.aCallThatKeepsItsLockIsInterruptedByALoss();
-                        shop.aListenerReleasesOnlyInATransactionOfItsOwn();
+                        shop.aListenerReleasesInATransactionOfItsOwn();
                         shop.aCallInsideAMethodThatHasReleasedIsRefused();
                         shop.aRollbackToASavepointKeepsTheClaim();
                         shop.aDrainWaitsForTheCommit();
@@ -213,11 +213,11 @@ class ReleaseAfterClaimTest {
             assertSoldAndReset(1);
         }
 
-        void aListenerReleasesOnlyInATransactionOfItsOwn() {
+        void aListenerReleasesInATransactionOfItsOwn() {
             sales.sell(() -> TransactionTest.listen(() -> sales.sellInNew(this::sellReleased)));
             new TransactionTemplate(manager).executeWithoutResult(status -> TransactionTest.listen(() -> {
-                sales.sell(this::sellHolding);
-                sales.sell(this::sellHolding);
+                sales.sell(this::sellReleased);
+                sales.sell(this::sellReleased);
             }));
             assertSoldAndReset(3);
         }

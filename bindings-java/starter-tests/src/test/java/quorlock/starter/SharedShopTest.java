@@ -54,6 +54,7 @@ abstract class SharedShopTest {
         TestPropertyValues.of(properties).applyTo(context);
         context.getBeanFactory().registerSingleton("dataSource", app.bean(DataSource.class));
         context.getBeanFactory().registerSingleton("transactionManager", app.bean(PlatformTransactionManager.class));
+        context.getBeanFactory().registerSingleton("entityManagerFactory", app.bean(EntityManagerFactory.class));
         context.register(Work.class, TransactionTest.TransactionsFirst.class, QuorlockAutoConfiguration.class);
         context.refresh();
         Instance instance = new Instance(context);

@@ -2,23 +2,21 @@ package quorlock.starter;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
-import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.persistence.EntityManager;
-import jakarta.persistence.EntityManagerFactory;
 import java.net.http.HttpResponse;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
-import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterAll;
@@ -34,12 +32,10 @@ import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Configuration;
-import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.Ordered;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
-import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
@@ -59,7 +55,6 @@ import quorlock.testbed.Testbed;
 import shop.Bin;
 import shop.Item;
 import shop.Items;
-import shop.Sale;
 import shop.Shop;
 import shop.Stock;
 import shop.Work;
@@ -167,22 +162,22 @@ abstract class TransactionTest {
         Contexts.assertContains(assertThrows(IllegalTransactionStateException.class, call::run).getMessage(), reason);
     }
 
-    @Test
-    void requestsThatLoadTheEntityBeforeTheLockLoseNoUpdate() {
+    @ParameterizedTest
+    @ValueSource(strings = {"/buy", "/buy-unfenced", "/buy-through-facade"})
+    void requestsThatLoadTheEntityBeforeTheLockLoseNoUpdate(String path) {
         List<CompletableFuture<HttpResponse<String>>> responses =
-                IntStream.range(0, 60).mapToObj(i -> (i % 2 == 0 ? first : second).send("POST", "/buy")).toList();
+                IntStream.range(0, 60).mapToObj(i -> (i % 2 == 0 ? first : second).send("POST", path)).toList();
         responses.forEach(response -> assertEquals(200, response.join().statusCode()));
         assertEquals(40, quantity());
     }
 
     @Test
-    void anUnfencedMethodKeepsItsLockUntilTheCommit(CapturedOutput log) {
+    void anUnfencedMethodKeepsItsLockUntilTheCommit() {
         ExecutorService threads = Executors.newFixedThreadPool(8);
         IntStream.range(0, 40).mapToObj(i -> CompletableFuture.runAsync(() -> work.unfenced(this::decrement), threads)).toList()
                 .forEach(CompletableFuture::join);
         threads.shutdown();
         assertEquals(60, quantity());
-        assertFalse(log.getAll().contains("before its Spring transaction commits"), log::getAll);
     }
 
     @Test
@@ -220,8 +215,8 @@ abstract class TransactionTest {
     }
 
     @Test
-    void inACallersTransactionTheLockIsKeptAndAnUnfencedMethodWarnsOnce(CapturedOutput log) {
-        caller.executeWithoutResult(status -> {
+    void inACallersTransactionTheLockIsKept() {
+        readCommitted().executeWithoutResult(status -> {
             work.unfencedInNew(this::decrement);
             assertFalse(redis.isHeld("stock/1"));
             work.unfenced(this::decrement);
@@ -231,17 +226,6 @@ abstract class TransactionTest {
         });
         assertFalse(redis.isHeld("stock/1"));
         assertEquals(99, quantity());
-        assertEquals(List.of(true), log.getAll().lines().filter(line -> line.contains("in its caller's transaction"))
-                .map(line -> line.contains("Work.unfenced runs")).toList());
-        assertFalse(log.getAll().contains("before its Spring transaction commits"), log::getAll);
-    }
-
-    @Test
-    void anUnfencedMethodWarnsOfEntitiesFromOpenInView(CapturedOutput log) {
-        assertEquals(200, first.send("POST", "/buy-unfenced").join().statusCode());
-        Contexts.assertContains(log.getAll(), "Work.unfencedInNew may see outdated entities");
-        assertEquals(200, first.send("POST", "/buy-through-facade").join().statusCode());
-        Contexts.assertContains(log.getAll(), "Work.withoutTransaction may see outdated entities");
     }
 
     @Test
@@ -257,30 +241,9 @@ abstract class TransactionTest {
         assertEquals(98, quantity());
     }
 
-    @Test
-    void cleanEntitiesAreRefreshedDeletedOnesForgottenAndNewOnesKept() {
-        Sale sale = new Sale();
-        readCommitted().executeWithoutResult(status -> {
-            Item loaded = item(1);
-            assertEquals(List.of(), List.copyOf(loaded.tags));
-            assertEquals(100, item(2).quantity);
-            first.bean(EntityManager.class).persist(sale);
-            buyOnSecond().join();
-            second.bean(JdbcTemplate.class).update("INSERT INTO item_tags (item_id, tags) VALUES (1, 'new')");
-            second.bean(JdbcTemplate.class).update("DELETE FROM item WHERE id = 2");
-            work.fenced(() -> {
-                assertEquals(List.of("new"), List.copyOf(loaded.tags));
-                assertTrue(items.findById(2L).isEmpty());
-                loaded.quantity--;
-            });
-        });
-        assertEquals(98, quantity());
-        assertEquals(1, jdbc.queryForObject("SELECT COUNT(*) FROM sale WHERE id = ?", Integer.class, sale.id));
-    }
-
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void aChangeThroughAnEarlierReferenceIsSavedOrIsAConflict(boolean isCollection) {
+    void aChangeThroughAnEarlierReferenceIsSaved(boolean isCollection) {
         jdbc.update("UPDATE item SET width = 1");
         Consumer<Runnable> changeAfterClaim = meanwhile -> readCommitted().executeWithoutResult(status -> {
             List<String> tags = item(1).tags;
@@ -295,24 +258,8 @@ abstract class TransactionTest {
             }
         });
         changeAfterClaim.accept(() -> {});
-        assertThrows(ConflictException.class, () -> changeAfterClaim.accept(() -> buyOnSecond().join()));
-        assertEquals(2, jdbc.queryForObject("SELECT width + (SELECT COUNT(*) FROM item_tags) FROM item WHERE id = 1", Integer.class));
-    }
-
-    @Test
-    void aChangeToAFormerCollectionAlsoFailsALaterTransactionOfTheRequest() {
-        EntityManagerFactory factory = first.bean(EntityManagerFactory.class);
-        try (EntityManager request = factory.createEntityManager()) {
-            TransactionSynchronizationManager.bindResource(factory, new EntityManagerHolder(request));
-            List<String> tags = item(1).tags;
-            assertEquals(0, tags.size());
-            buyOnSecond().join();
-            work.fenced(() -> {});
-            RuntimeException error = assertThrows(RuntimeException.class, () -> caller.executeWithoutResult(status -> tags.add("a")));
-            assertInstanceOf(ConflictException.class, NestedExceptionUtils.getMostSpecificCause(error));
-        } finally {
-            TransactionSynchronizationManager.unbindResource(factory);
-        }
+        changeAfterClaim.accept(() -> buyOnSecond().join());
+        assertEquals(3, jdbc.queryForObject("SELECT width + (SELECT COUNT(*) FROM item_tags) FROM item WHERE id = 1", Integer.class));
     }
 
     @Test
@@ -366,8 +313,9 @@ abstract class TransactionTest {
             work.fenced(() -> item.quantity--);
         });
         assertEquals(99, quantity());
-        assertRefused("(note)", () -> caller.executeWithoutResult(status -> {
+        assertThrows(ConflictException.class, () -> readCommitted().executeWithoutResult(status -> {
             item(1).note.text += "!";
+            second.bean(JdbcTemplate.class).update("UPDATE item SET note = 'heavy'");
             work.fenced(() -> {});
         }));
     }
@@ -381,7 +329,6 @@ abstract class TransactionTest {
                 public void beforeCommit(boolean readOnly) {
                     loseLease();
                     CurrentLease.get().lost().join();
-                    // Releasing a lock here would use up the process's only warning, which OperationsTest expects.
                     assertEquals(Optional.empty(), first.bean(Client.class).semaphore("other", 1).permit().call(it -> it.awaitLost(Duration.ofMillis(200))));
                 }
             });
@@ -390,16 +337,22 @@ abstract class TransactionTest {
     }
 
     @Test
-    void anEntityThatWasChangedBeforeTheClaimIsRefused() {
-        List<Consumer<Item>> changes =
-                List.of(item -> item.quantity--, item -> item.tags.add("a"), item -> item.tags = new ArrayList<>(List.of("b")), items::delete);
+    void aChangeFromBeforeTheClaimIsAConflictOnlyIfARivalHasMadeOneToo() {
+        List<Consumer<Item>> changes = List.of(item -> item.quantity--, items::delete);
         for (Consumer<Item> change : changes) {
-            assertRefused("shop.Item was loaded and changed before the claim", () -> caller.executeWithoutResult(status -> {
+            assertThrows(ConflictException.class, () -> readCommitted().executeWithoutResult(status -> {
                 change.accept(item(1));
+                buyOnSecond().join();
                 work.fenced(this::decrement);
             }));
         }
-        assertEquals(100, quantity());
+        caller.executeWithoutResult(status -> {
+            item(1).quantity--;
+            item(1).tags = new ArrayList<>(List.of("b"));
+            items.delete(item(2));
+            work.fenced(() -> item(1).quantity--);
+        });
+        assertEquals(List.of(96), jdbc.queryForList("SELECT quantity FROM item", Integer.class));
     }
 
     @Test
@@ -449,40 +402,21 @@ abstract class TransactionTest {
         });
     }
 
-    @Test
-    void aCallThatJoinsAnEndedTransactionWarnsOnceForEachMethod(CapturedOutput log) {
-        DataSource dataSource = new DriverManagerDataSource(jdbcUrl);
-        PlatformTransactionManager manager = new DataSourceTransactionManager(dataSource);
-        Contexts.inMemory().withUserConfiguration(TransactionsFirst.class).withBean("dataSource", DataSource.class, () -> dataSource)
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aCallFromAListenerBeginsItsOwnTransaction(boolean hasJpa) {
+        DataSource dataSource = hasJpa ? first.bean(DataSource.class) : new DriverManagerDataSource(jdbcUrl);
+        PlatformTransactionManager manager = hasJpa ? caller.getTransactionManager() : new DataSourceTransactionManager(dataSource);
+        Runnable sell = () -> new JdbcTemplate(dataSource).update("UPDATE item SET quantity = quantity - 1");
+        Contexts.PLAIN.withPropertyValues("quorlock.url=" + redis.ask("url 0")).withUserConfiguration(TransactionsFirst.class)
+                .withInitializer(context -> context.getBeanFactory().registerSingleton("dataSource", dataSource))
                 .withBean(PlatformTransactionManager.class, () -> manager).withBean(Work.class).run(context -> {
-                    Work plain = context.getBean(Work.class);
-                    new TransactionTemplate(manager).executeWithoutResult(status -> listen(() -> {
-                        plain.unfencedInNew(() -> {});
-                        plain.withoutTransaction(() -> {});
-                        plain.unfenced(() -> {});
-                        plain.unfenced(() -> {});
-                        plain.fencedAll(List.of("other"), () -> {});
-                    }));
-                    plain.unfenced(() -> TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
-                        @Override
-                        public void afterCommit() {
-                            plain.unfencedInNew(() -> {});
-                            plain.withoutTransaction(() -> {});
-                            plain.fencedInNamed(() -> {});
-                        }
-                    }));
+                    Work locked = context.getBean(Work.class);
+                    List<Consumer<Runnable>> methods = List.of(locked::fenced, locked::unfenced, locked::withoutTransaction, locked::fencedInNew);
+                    new TransactionTemplate(manager).executeWithoutResult(status -> listen(() -> methods.forEach(method -> method.accept(sell))));
                 });
-        assertEquals(List.of("unfenced", "fencedAll", "withoutTransaction", "fencedInNamed"), Pattern.compile("Work\\.(\\w+) joins a transaction that has already ended.*REQUIRES_NEW")
-                .matcher(log.getAll()).results().map(line -> line.group(1)).toList());
-    }
-
-    @Test
-    void withJpaAFencedCallFromAListenerNeedsATransactionOfItsOwn() {
-        caller.executeWithoutResult(status -> listen(() -> {
-            assertRefused("use Propagation.REQUIRES_NEW", () -> work.fenced(this::decrement));
-            work.fencedInNew(this::decrement);
-        }));
-        assertEquals(99, quantity());
+        assertEquals(96, quantity());
+        assertEquals(Map.of(), TransactionSynchronizationManager.getResourceMap());
     }
 
     @Test

@@ -18,6 +18,7 @@ import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionTemplate;
+import quorlock.ConflictException;
 import shop.Item;
 import shop.Purchase;
 import shop.Wallet;
@@ -35,6 +36,8 @@ abstract class TransparencyTest extends SharedShopTest {
     /** Where the fenced method is, relative to an operation's two halves. */
     enum Shape { AROUND_BOTH, AROUND_THE_WRITE, BETWEEN, OPEN_IN_VIEW }
 
+    private static final String EARLY_ROW_LOCK = "a row lock before the claim";
+    private static final String EAGER_LOAD = "an eager load, whose owner's version changes";
     private static final String EARLY_PAYMENT = "a version that changes before the claim";
 
     TransparencyTest(Instance app) {
@@ -43,7 +46,7 @@ abstract class TransparencyTest extends SharedShopTest {
 
     private List<Operation> operations() {
         return List.of(
-                new Operation("a row lock before the claim", "committed: 800 BASIC, 1000 GOLD, nobody", db -> {
+                new Operation(EARLY_ROW_LOCK, "committed: 800 BASIC, 1000 GOLD, nobody", db -> {
                     chargeMeanwhile();
                     Wallet wallet = db.lockWallet();
                     return () -> db.charge(wallet);
@@ -81,7 +84,7 @@ abstract class TransparencyTest extends SharedShopTest {
                     chargeMeanwhile();
                     return () -> db.wallets("id > 1").forEach(db::charge);
                 }),
-                new Operation("an eager load", "committed: 1000 BASIC, 900 GOLD, them", db -> {
+                new Operation(EAGER_LOAD, "committed: 1000 BASIC, 900 GOLD, them", db -> {
                     Wallet wallet = db.walletOfPurchase();
                     payMeanwhile();
                     return () -> db.charge(wallet);
@@ -132,44 +135,42 @@ abstract class TransparencyTest extends SharedShopTest {
             boolean hasEntities = db instanceof Library.Hibernate && shape != Shape.AROUND_BOTH;
             assertEquals(operation.result, result(shape, this::inTransaction, read), where + ", plain");
             assertEquals(hasEntities ? "refused" : operation.result, result(shape, refusing::fenced, read), where + ", refuse");
-            // docs/reference/spring.md lists this exception. In the caller's transaction, MySQL's snapshot hides the new version.
-            boolean isPaidTwice = hasEntities && operation.name.equals(EARLY_PAYMENT) && (!isMySql || shape == Shape.OPEN_IN_VIEW);
-            assertEquals(isPaidTwice ? "committed: 1000 BASIC, 1000 GOLD, us" : operation.result, result(shape, refreshing::fenced, read),
-                    where + ", refresh");
+            String updated = result(shape, refreshing::fenced, read);
+            // In the caller's transaction, MySQL's snapshot hides the new version, and is older than a row that was locked.
+            boolean hasOldSnapshot = isMySql && shape != Shape.OPEN_IN_VIEW;
+            boolean conflicts = hasEntities && (hasOldSnapshot ? List.of(EARLY_ROW_LOCK) : List.of(EARLY_PAYMENT, EAGER_LOAD)).contains(operation.name);
+            assertEquals(conflicts ? "conflict" : operation.result, updated, where + ", refresh");
         }
     }
 
-    /** docs/reference/spring.md lists this exception. */
     @Test
-    void onlyARefreshSetsARowBackThatANativeQueryHasLockedOnMySql() {
+    void aRowThatANativeQueryHasLockedIsNotSetBack() {
         Supplier<Runnable> read = () -> {
             chargeMeanwhile();
             Wallet wallet = (Wallet) entities.createNativeQuery("SELECT * FROM wallet WHERE id = 1 FOR UPDATE", Wallet.class).getSingleResult();
             return () -> wallet.balance -= 100;
         };
-        assertOnlyARefreshDiffers(read, 800, isMySql ? 900 : 800);
+        assertSameOrConflict(read, 800, isMySql);
     }
 
-    /** docs/reference/spring.md lists this exception. */
     @Test
-    void onlyARefreshCompletesACollectionThatAFetchJoinHasFiltered() {
+    void aCollectionThatAFetchJoinHasFilteredIsAConflict() {
         Supplier<Runnable> read = () -> {
             Item item = entities.createQuery("select i from Item i join fetch i.tags t where t = 'due'", Item.class).getSingleResult();
             return () -> entities.find(Wallet.class, 1L).balance -= 100 * item.tags.size();
         };
-        assertOnlyARefreshDiffers(read, 900, 800);
+        assertSameOrConflict(read, 900, true);
     }
 
-    /** docs/reference/spring.md lists this exception. */
     @Test
-    void onlyARefreshSetsACollectionBackThatALockingQueryHasFetchedOnMySql() {
+    void aCollectionThatALockingQueryHasFetchedIsNotSetBack() {
         Supplier<Runnable> read = () -> {
             assertEquals(1000, balance());
             meanwhile("INSERT INTO item_tags (item_id, tags) VALUES (1, 'new')");
             Item item = entities.createQuery("from Item i join fetch i.tags", Item.class).setLockMode(LockModeType.PESSIMISTIC_WRITE).getSingleResult();
             return () -> entities.find(Wallet.class, 1L).balance -= 100 * item.tags.size();
         };
-        assertOnlyARefreshDiffers(read, fetchesFromTheSnapshot() ? 800 : 700, isMySql ? 800 : 700);
+        assertSameOrConflict(read, fetchesFromTheSnapshot() ? 800 : 700, isMySql && !fetchesFromTheSnapshot());
     }
 
     @Test
@@ -182,7 +183,7 @@ abstract class TransparencyTest extends SharedShopTest {
             return () -> purchase.wallet.balance -= 100;
         };
         int balance = fetchesFromTheSnapshot() ? 900 : 800;
-        assertOnlyARefreshDiffers(read, balance, balance);
+        assertSameOrConflict(read, balance, isMySql && !fetchesFromTheSnapshot());
     }
 
     /**
@@ -193,12 +194,12 @@ abstract class TransparencyTest extends SharedShopTest {
         return !Version.getVersionString().startsWith("6.") && app.context().getEnvironment().getProperty("spring.datasource.url").startsWith("jdbc:mysql");
     }
 
-    private void assertOnlyARefreshDiffers(Supplier<Runnable> read, int plainBalance, int refreshedBalance) {
+    private void assertSameOrConflict(Supplier<Runnable> read, int plainBalance, boolean conflicts) {
         String rest = " BASIC, 1000 GOLD, nobody";
         assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.BETWEEN, this::inTransaction, read), "plain");
         assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.AROUND_BOTH, refusing::fenced, read), "refuse");
         assertEquals("refused", resultWithTags(Shape.BETWEEN, refusing::fenced, read));
-        assertEquals("committed: " + refreshedBalance + rest, resultWithTags(Shape.BETWEEN, refreshing::fenced, read), "refresh");
+        assertEquals(conflicts ? "conflict" : "committed: " + plainBalance + rest, resultWithTags(Shape.BETWEEN, refreshing::fenced, read), "refresh");
     }
 
     /** The tags are reset before the transaction, because a claim begins MySQL's snapshot. */
@@ -216,6 +217,8 @@ abstract class TransparencyTest extends SharedShopTest {
         } catch (IllegalTransactionStateException refusal) {
             Contexts.assertContains(refusal.getMessage(), "was loaded before the claim");
             return "refused";
+        } catch (ConflictException conflict) {
+            return "conflict";
         } catch (OptimisticLockingFailureException outdated) {
             outcome = "outdated";
         } catch (UnexpectedRollbackException rollback) {

@@ -58,7 +58,7 @@ final class Operations {
             FencedTransaction idleTimeout outcome releaseAfterClaim waitTime
             JobRun attempt lastTick lease tick toString
             Lease fence held lost lostReason name names remaining toString
-            Lock reentrant toString within
+            Lock reentrant releaseBeforeCommit toString within
             LockOptions label maxHold renew ttl waitForever waitTime
             Rate batch burst of strict toString
             RateLimit name plus

@@ -9,7 +9,7 @@ import org.hibernate.persister.entity.EntityPersister;
 import org.springframework.orm.jpa.EntityManagerFactoryInfo;
 
 /**
- * Records which entities a transaction has inserted, and changes nothing.
+ * Records which entities a transaction has inserted, for {@code loaded-entities=refuse}. It changes nothing.
  *
  * <p>In Hibernate's session, they look like entities that were loaded and updated. Those can be outdated, even in a row that is locked.
  */
