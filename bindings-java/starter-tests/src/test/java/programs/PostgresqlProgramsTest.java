@@ -1,0 +1,8 @@
+package programs;
+
+
+class PostgresqlProgramsTest extends ProgramsTest {
+    PostgresqlProgramsTest() {
+        super("postgresql", "postgresql", "READ_COMMITTED");
+    }
+}
