@@ -18,6 +18,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 ITEMS, BUYERS = 100, 1000
+COUPON_USES = 30
+"""As in schema.sql."""
 TTL = 3
 """As in application.properties."""
 ARRIVAL_INTERVAL = 0.015
@@ -112,6 +114,10 @@ def buy(buyer: int, instances: list[Instance], fenced: bool) -> tuple[bool, int]
     raise TimeoutError(f"buyer {buyer} got no answer")
 
 
+def redeem(buyer: int, instances: list[Instance]) -> str | None:
+    return instances[buyer % 2].request("POST", f"/redeem{'-after-lookup' if buyer % 4 < 2 else ''}?code=WELCOME")
+
+
 def inject_faults(instance: Instance, other: Instance, redis: Server) -> None:
     for count in (5, 10, 15, 20, 25):
         other.await_sold(count)
@@ -133,6 +139,10 @@ def main() -> int:
     with ThreadPoolExecutor(BUYERS) as buyers, ExitStack() as stack:
         redis, database = Server(stack, options.testbed), Server(stack, options.testbed, "postgresql")
         instances = [Instance(stack, name, options.jar, redis, database) for name in ("shop-1", "shop-2")]
+        redeemed = Counter(buyers.map(lambda buyer: redeem(buyer, instances), range(2 * COUPON_USES)))
+        print(f"a coupon for {COUPON_USES} buyers was accepted {redeemed['true']} times, with {redeemed[None]} errors")
+        if redeemed != {"true": COUPON_USES, "false": COUPON_USES}:
+            return 1
         print(f"{BUYERS} buyers want {ITEMS} items, {'without' if options.unfenced else 'with'} fenced = true")
         results = [buyers.submit(buy, buyer, instances, not options.unfenced) for buyer in range(BUYERS)]
         inject_faults(instances[0], instances[1], redis)
