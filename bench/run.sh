@@ -46,7 +46,7 @@ java_worker() { # name, main class, Maven options...: compiled against its depen
     cp "$sources/pom.xml" "$dir/.have"
   fi
   rm -rf "$dir/classes"
-  javac --release 17 -Xlint:all -Werror -cp "$dir/lib/*" -d "$dir/classes" "$sources"/driver/*.java "$sources/$main.java"
+  javac --release 25 -Xlint:all -Werror -cp "$dir/lib/*" -d "$dir/classes" "$sources"/driver/*.java "$sources/$main.java"
 }
 
 prepare() {
@@ -63,7 +63,7 @@ prepare() {
     peers-java)
       packages setup-java
       java_worker "$1" Peers -Ppeers ;;
-    allocations) cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o "$cache/bin/allocations.so" "$here/workers/allocations.c" ;;
+    allocations) cc -std=c23 -O2 -Wall -Wextra -Werror -shared -fPIC -o "$cache/bin/allocations.so" "$here/workers/allocations.c" ;;
     ours-rust) rust_worker ours-rust bench-ours ;;
     ours-py)
       packages wheel
@@ -85,7 +85,7 @@ prepare() {
     ours-c)
       packages install PREFIX="$cache/ours-c" DESTDIR=
       # shellcheck disable=SC2046
-      cc -std=c11 -O2 -Wall -Wextra -Werror -o "$cache/bin/bench-ours-c" "$here/workers/ours.c" -pthread \
+      cc -std=c23 -O2 -Wall -Wextra -Werror -o "$cache/bin/bench-ours-c" "$here/workers/ours.c" -pthread \
         $(PKG_CONFIG_PATH=$cache/ours-c/lib/pkgconfig pkg-config --cflags --libs quorlock) -Wl,-rpath,"$cache/ours-c/lib" ;;
   esac
 }

@@ -30,7 +30,7 @@ fail() {
 
 compile() {
     # shellcheck disable=SC2086
-    gcc -std=c11 -g $strict "$tests/$1.c" -o "$work/$1" $flags -lm
+    gcc -std=c23 -g $strict "$tests/$1.c" -o "$work/$1" $flags -lm
 }
 
 # Compiles tests/NAME.c and runs it with the arguments.
@@ -86,9 +86,9 @@ exports() {
 # A C++ program's locks are released when it exits.
 ending() {
     # shellcheck disable=SC2086
-    g++ -std=c++17 -g $strict "$tests/ending.cc" -o "$work/ending" $flags
+    g++ -std=c++23 -g $strict "$tests/ending.cc" -o "$work/ending" $flags
     # shellcheck disable=SC2046
-    g++ -static -std=c++17 -g $strict "$tests/ending.cc" -o "$work/ending-static" \
+    g++ -static -std=c++23 -g $strict "$tests/ending.cc" -o "$work/ending-static" \
         $(pkg-config --static --cflags --libs quorlock) 2>"$work/ending.log" || fail "$(cat "$work/ending.log")"
     server
     for how in scope exit global forgotten main_thread thread; do
@@ -104,11 +104,11 @@ ending() {
 
 header() {
     cflags=$(pkg-config --cflags quorlock)
-    for std in c90 c99 c11 c2x; do
+    for std in c90 c99 c11 c23; do
         # shellcheck disable=SC2086
         gcc -std=$std $strict -Wundef $cflags -c "$tests/header.c" -o "$work/header.o"
     done
-    for std in c++98 c++11 c++20; do
+    for std in c++98 c++11 c++23; do
         # shellcheck disable=SC2086
         g++ -x c++ -std=$std $strict -Wundef $cflags -c "$tests/header.c" -o "$work/header.o"
     done
@@ -123,7 +123,7 @@ readme() {
         bindings-c/README.md docs/*.md docs/reference/*.md
     for source in "$work"/readme*.c; do
         # shellcheck disable=SC2086
-        gcc -std=c11 $strict -c "$source" -o "${source%.c}.o" $flags
+        gcc -std=c23 $strict -c "$source" -o "${source%.c}.o" $flags
     done
     echo "ok readme"
 }
@@ -166,7 +166,7 @@ scopes() {
     server
     for source in "$tests/scopes.cc" "$tests/handlers.cc" "$work"/page*.cc; do
         # shellcheck disable=SC2086
-        g++ -std=c++17 -g $strict -Wshadow -Wconversion "$source" -o "$work/scopes" $flags
+        g++ -std=c++23 -g $strict -Wshadow -Wconversion "$source" -o "$work/scopes" $flags
         timeout 120 "$work/scopes" "unix://$work/redis.sock"
     done
     end_server
@@ -286,11 +286,11 @@ int cycle(void);
 int main(void) { return other() ? cycle() : 1; }
 END
     # shellcheck disable=SC2086
-    gcc -std=c11 $strict -Dmain=cycle -c "$tests/cycle.c" -o "$work/cycle.o" $flags
+    gcc -std=c23 $strict -Dmain=cycle -c "$tests/cycle.c" -o "$work/cycle.o" $flags
     ours=$prefix/lib/libquorlock.a
     for both in "$ours $work/libother.a" "$work/libother.a $ours"; do
         # shellcheck disable=SC2086
-        gcc -std=c11 $strict "$work/both.c" "$work/cycle.o" -o "$work/static" $both -lm -pthread
+        gcc -std=c23 $strict "$work/both.c" "$work/cycle.o" -o "$work/static" $both -lm -pthread
         ldd "$work/static" | grep -q quorlock && fail "the static program needs libquorlock.so"
         LD_LIBRARY_PATH='' timeout 60 "$work/static"
     done
@@ -320,7 +320,7 @@ archive() (
     there=$(echo "$work"/unpacked/quorlock-*)
     cat "$there/LICENSE-MIT" "$there/LICENSE-APACHE" >/dev/null || fail "the archive lacks a licence"
     cat >"$work/cmake/CMakeLists.txt" <<END
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(cycle C)
 find_package(quorlock 0.1 REQUIRED)
 add_executable(shared $PWD/$tests/cycle.c)

@@ -14,7 +14,7 @@ def explained(hook: Callable[..., str]) -> Callable[..., str]:
             pass  # maturin has printed the reason
         except Exception as error:  # it could not fetch Rust
             print(f"{type(error).__name__}: {error}", flush=True)
-        sys.exit("quorlock could not be compiled. That needs a C compiler, and Rust 1.89 or later: see https://rustup.rs")
+        sys.exit("quorlock could not be compiled. That needs a C compiler, and Rust 1.100 or later: see https://rustup.rs")
 
     return run
 

@@ -25,7 +25,7 @@ export PKG_CONFIG_PATH=$prefix/lib/pkgconfig
 # Apple's SDK has SQLite, but no pkg-config file for it.
 sqlite=$(pkg-config --cflags --libs sqlite3 2>/dev/null) || sqlite=-lsqlite3
 # shellcheck disable=SC2046,SC2086
-cc -std=c11 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/c/worker.c" \
+cc -std=c23 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/c/worker.c" \
   $(pkg-config --cflags --libs quorlock) $sqlite -Wl,-rpath,"$(pkg-config --variable=libdir quorlock)"
 
 # cargo would compile SQLite's bindings again for another search path.

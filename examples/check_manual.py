@@ -105,7 +105,7 @@ def readme_program(language: str, number: int, block: str, folder: str) -> list[
             flags = subprocess.check_output(
                 ["pkg-config", "--cflags", "--libs", "quorlock"], text=True, env=os.environ | c_environment()
             )
-            run("cc", "-std=c11", "-Wall", "-Wextra", "-Werror", "-pthread", source, "-o", binary, *flags.split())
+            run("cc", "-std=c23", "-Wall", "-Wextra", "-Werror", "-pthread", source, "-o", binary, *flags.split())
             return [binary]
 
 

@@ -52,7 +52,7 @@ lint-java: test-java-lint ## lint the Java package with clippy, Error Prone and 
 	cargo clippy --quiet --profile ci -p quorlock-java -- -D warnings
 
 test-java-lint: setup-java ## the part of lint-java that `make lint` lacks
-	$(QUIET_MAVEN) -Plint,tests test-compile
+	$(QUIET_MAVEN) --fail-at-end -Plint,tests test-compile
 	@echo; echo "ok Error Prone and NullAway" # Maven does not end its last line
 
 .PHONY: shop
@@ -71,16 +71,10 @@ test-java-fast: setup-java setup-redis setup-tls setup-databases testbed ## run 
 	$(REMOVE_OLD_JARS)
 	$(MAVEN) --fail-at-end -Dquorlock.natives=$(abspath $(JAVA_NATIVES)) -DexcludedGroups=slow -Ptests -pl tests,starter-tests --also-make package
 
-# Virtual threads need Java 21 or later, and Debian 12 has 17.
-NEW_JDK := $(TARGET)/jdk-25
-.PHONY: $(NEW_JDK)
-$(NEW_JDK): setup-build
-	tools/conda.sh $@ 'openjdk 25.*'
-
 # The tests run on the installed jars, as users' programs do.
-JAVA_TESTS = $(MAVEN) --fail-at-end -Dquorlock.newJava=$(abspath $(NEW_JDK))/bin/java test
+JAVA_TESTS = $(MAVEN) --fail-at-end test
 .PHONY: test-java
-test-java: setup-redis setup-tls setup-databases testbed jar lint-java $(NEW_JDK) $(TARGET)/mysql-9 ## lint and test the Java package and its modules
+test-java: setup-redis setup-tls setup-databases testbed jar lint-java $(TARGET)/mysql-9 ## lint and test the Java package and its modules
 	$(JAVA_TESTS) -Ptests -pl testbed,tests,conformance,adapter-tests,starter-tests,data-source-tests,kotlin-tests,reactive-tests
 	$(JAVA_TESTS) -Ptests,boot-3 -pl testbed,starter-tests
 	$(MAKE) shop-run

@@ -4,7 +4,7 @@ PACKAGES := $(TARGET)/packages
 TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
 LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
 GNU = $(findstring gnu,$(TRIPLE))
-# If this is empty, `make linux` skips the wheel for Python 3.14t.
+# If this is empty, `make linux` skips the wheel for Python 3.15t.
 FREE_THREADED ?= 1
 
 linux sources npm-packages java-packages command-archive checksums: | $(PACKAGES)/.version-$(VERSION)

@@ -23,14 +23,8 @@ $(TOOLS)/.made: bindings-python/pyproject.toml
 	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check $$(grep -o 'maturin==[0-9.]*' $<)
 	touch $@
 
-# Verdaccio and npm 12 need a newer Node.js than quorlock does.
-NEW_NODE := $(TARGET)/runtimes/node-24
-.PHONY: $(NEW_NODE)
-$(NEW_NODE): setup-build
-	tools/conda.sh $@ 'nodejs ==24.16.0'
-
-tests/release/node_modules/.made: tests/release/package-lock.json | $(NEW_NODE)
-	cd tests/release && PATH=$(abspath $(NEW_NODE))/bin:$$PATH npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+tests/release/node_modules/.made: tests/release/package-lock.json
+	cd tests/release && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
 	touch $@
 
 $(TARGET)/release-tools/.made: tests/release/requirements.txt tools/release/requirements.txt
@@ -79,8 +73,8 @@ $(TARGET)/etcd-3.5/.made: tools/debian.sh
 
 # No package has the newest etcd, so it is built from its Go module, without optimization. The client of 3.5 works with it.
 $(TARGET)/etcd-3.7/.made: tools/etcd/go.sum $(TARGET)/etcd-3.5/.made
-	tools/conda.sh $(TARGET)/go 'go-nocgo 1.26.*'
-	cd tools/etcd && CGO_ENABLED=0 $(abspath $(TARGET))/go/bin/go build -gcflags=all='-N -l' -o $(abspath $(@D))/usr/bin/etcd go.etcd.io/etcd/server/v3
+	@tools/setup.sh go
+	cd tools/etcd && CGO_ENABLED=0 go build -gcflags=all='-N -l' -o $(abspath $(@D))/usr/bin/etcd go.etcd.io/etcd/server/v3
 	cp $(TARGET)/etcd-3.5/usr/bin/etcdctl $(@D)/usr/bin
 	@touch $@
 

@@ -1,6 +1,6 @@
 # The tests of the Node.js package.
 
-# Node.js 20 applies the timeout to a whole file, and the scenarios take five minutes on a busy machine.
+# The scenarios take five minutes on a busy machine.
 NODE_TESTS := cd bindings-node && node --test --test-timeout=900000 --test-concurrency=3
 
 # Slow test files go into tests/slow. These three must stay where they are.

@@ -51,9 +51,11 @@ test-worker-threads: $(PYTEST_NEEDS) setup-databases npm ## run the scenarios in
 	$(ON_WORKERS) bindings-c/test.sh scenarios
 
 .PHONY: test-free-threaded test-runtimes
-test-free-threaded: setup-redis setup-tls wheel-free-threaded testbed ## run the Python tests on Python 3.14t, without the GIL
-	tests/platforms/free_threaded.sh $(DIST)/free-threaded/*.whl -m 'not timing'
-	tests/platforms/free_threaded.sh $(DIST)/free-threaded/*.whl -m timing
+test-free-threaded: setup-redis setup-tls $(TOOLS)/.made testbed ## run the Python tests without the GIL, on 3.14t, which is conda-forge's newest
+	rm -rf $(TARGET)/free-threaded
+	$(call free_threaded_build,tests/platforms,3.14) --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(TARGET)/free-threaded
+	tests/platforms/free_threaded.sh $(TARGET)/free-threaded/*.whl -m 'not timing'
+	tests/platforms/free_threaded.sh $(TARGET)/free-threaded/*.whl -m timing
 
-test-runtimes: setup-redis setup-tls wheel npm testbed ## run the scenarios and exit tests on Python 3.14, Node.js 24, Bun and Deno, and the asyncio tests on 3.12 to 3.15
+test-runtimes: setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) npm testbed ## run the scenarios and exit tests on Bun and Deno
 	DIST=$(DIST) tests/platforms/runtimes.sh

@@ -8,10 +8,10 @@ release-check: test-packages test-release ## rehearse a release: build the packa
 $(REHEARSED)/SHA256SUMS: $(wildcard $(shell git ls-files 2>/dev/null))
 	tests/release/build.sh
 
-test-packages: setup-java $(REHEARSED)/SHA256SUMS ## build the packages with the oldest supported toolchains, and check their contents
+test-packages: setup-java $(REHEARSED)/SHA256SUMS ## build the packages, and check their contents
 	$(PYTHON) tests/packages.py $(REHEARSED)/python/* $(REHEARSED)/rust/*
 
-REHEARSAL_TOOLS := setup-redis setup-java setup-gpg testbed $(NEW_NODE) tests/release/node_modules/.made $(TARGET)/release-tools/.made
+REHEARSAL_TOOLS := setup-redis setup-java setup-gpg testbed tests/release/node_modules/.made $(TARGET)/release-tools/.made
 test-release: $(REHEARSAL_TOOLS) $(REHEARSED)/SHA256SUMS ## publish those packages on loopback, install them by name, and run README's examples
 	$(TARGET)/release-tools/bin/python -m pytest -q --durations=5 tests/release
 
@@ -20,7 +20,7 @@ test-examples: setup-redis setup-sqlite setup-tls setup-databases wheel npm test
 	$(PYTHON) examples/test.py
 
 .PHONY: test-git-url
-test-git-url: setup-redis testbed $(NEW_NODE) tests/release/node_modules/.made ## install each package from a git URL
+test-git-url: setup-redis testbed tests/release/node_modules/.made ## install each package from a git URL
 	tests/git_url.sh
 
 .PHONY: test-demo

@@ -8,9 +8,8 @@ trap 'rm -rf "$work"' EXIT
 
 # Reuse the compiled dependencies in a copy, or cargo would mistake these builds for the workspace's own.
 export CARGO_TARGET_DIR=$work/target
-mkdir -p "$CARGO_TARGET_DIR/ci/deps"
-cp -a "$built"/{.fingerprint,build} "$CARGO_TARGET_DIR/ci"
-cp -a "$built"/deps/lib* "$CARGO_TARGET_DIR/ci/deps"
+mkdir -p "$CARGO_TARGET_DIR/ci"
+tar -cC "$built" --format=posix --exclude='quorlock*' build | tar -xC "$CARGO_TARGET_DIR/ci"
 export TMPDIR=$work npm_config_cache=$work/npm
 
 repository=$work/quorlock.git
@@ -39,7 +38,7 @@ await new Client('$server').withLock('first', () => console.log('held'))
 END
 # npm 12 is the strictest about git dependencies and their scripts.
 echo allow-git=root >"$work/node/.npmrc"
-npm12=(env "PATH=$PWD/tests/release/node_modules/.bin:$PWD/target/runtimes/node-24/bin:$PATH" npm)
+npm12=(env "PATH=$PWD/tests/release/node_modules/.bin:$PATH" npm)
 (cd "$work/node" && QUORLOCK_PROFILE=ci "${npm12[@]}" install --loglevel=error --no-audit --no-fund "git+$url")
 passes 'npm install' node "$work/node/first.mjs"
 

@@ -10,6 +10,6 @@ out=$root/target/killrun
 cp "$here/worker.mjs" "$out/node/$name.mjs"
 export PKG_CONFIG_PATH=$out/prefix/lib/pkgconfig
 # shellcheck disable=SC2046
-cc -std=c11 -D_DEFAULT_SOURCE -O2 -Wall -Wextra -Werror -o "$out/$name-c" "$here/worker.c" \
+cc -std=c23 -D_DEFAULT_SOURCE -O2 -Wall -Wextra -Werror -o "$out/$name-c" "$here/worker.c" \
   $(pkg-config --cflags --libs quorlock) -Wl,-rpath,"$out/prefix/lib"
 exec "${PYTHON:-python3}" -B "$here/run.py" "$out" "$@"

@@ -6,8 +6,8 @@ const { join } = require('node:path')
 
 const root = join(__dirname, '..')
 const nodePackage = join(root, 'bindings-node')
-/** @type {typeof import('../bindings-node/node_modules/typescript')} */
-const ts = createRequire(join(nodePackage, 'package.json'))('typescript')
+/** @type {typeof import('../bindings-node/node_modules/@typescript/typescript6')} */
+const ts = createRequire(join(nodePackage, 'package.json'))('@typescript/typescript6')
 
 /** @param {string} path a JSON file that may have comments */
 function readConfig(path) {

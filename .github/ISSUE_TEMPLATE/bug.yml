@@ -19,7 +19,7 @@ body:
     id: language
     attributes:
       label: Language, its version, and the operating system
-      placeholder: Python 3.13 on Debian 12
+      placeholder: Python 3.15 on Debian 12
     validations:
       required: true
   - type: input

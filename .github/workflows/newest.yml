@@ -10,8 +10,6 @@ jobs:
   newest:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    env:
-      NPM_CONFIG_FORCE: "true" # ioredis-mock accepts only ioredis 5 as its peer
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust

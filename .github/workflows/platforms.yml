@@ -18,9 +18,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust
       - uses: actions/setup-node@v5
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - run: brew install pkgconf redis maven
       - run: make demo
       - run: python3 -B tests/after_demo.py
@@ -59,7 +59,7 @@ jobs:
           # shellcheck disable=SC2046
           cc main.c $(pkg-config --cflags --libs quorlock) -o pkg-config
           cat >CMakeLists.txt <<END
-          cmake_minimum_required(VERSION 3.16)
+          cmake_minimum_required(VERSION 4.4)
           project(readme C)
           find_package(quorlock REQUIRED)
           add_executable(shared main.c)
@@ -93,9 +93,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust
       - uses: actions/setup-node@v5
-        with: { node-version: 22 }
+        with: { node-version: 26 }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - uses: actions/download-artifact@v8
         with: { name: testbed, path: target/linux }
       - uses: Vampire/setup-wsl@v7

@@ -52,14 +52,14 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - run: python tools/release/configure.py .
       - run: pip wheel --no-deps --wheel-dir target/packages/python ./bindings-python
       - run: cargo build --release --target ${{ matrix.triple }} -p quorlock-node -p quorlock-java
         env: # unlike Python, Node does not ship VCRUNTIME140.dll
           CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
       - uses: actions/setup-python@v6
-        with: { python-version: "3.14t" }
+        with: { python-version: "3.15t" }
       - name: Build the free-threaded wheel, and check that it leaves the GIL disabled
         shell: bash
         run: |
@@ -84,9 +84,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust
       - uses: actions/setup-node@v5
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - uses: actions/download-artifact@v8
         with: { pattern: "{aarch64,x86_64}-*", path: target, merge-multiple: true }
       - run: python tools/release/configure.py .
@@ -108,9 +108,9 @@ jobs:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust
       - uses: actions/setup-node@v5
-        with: { node-version: 24 }
+        with: { node-version: 26 }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - uses: actions/download-artifact@v8
         with: { name: packages, path: packages }
       - run: pip install -r tools/release/requirements.txt

@@ -12,7 +12,7 @@ jobs:
         with: { fetch-depth: 0 } # tests/compatibility reads the last release from the history
       - uses: ./.github/actions/rust
       - uses: actions/setup-node@v5
-        with: { node-version: 20 }
+        with: { node-version: 26 }
       - uses: actions/setup-python@v6
-        with: { python-version: "3.11" }
+        with: { python-version: "3.15" }
       - run: bash .ci/run

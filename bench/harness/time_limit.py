@@ -3,12 +3,10 @@ import math
 import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from .options import TIME_LIMITED, TIME_LIMITS
 from .results import path, save
 
-T = TypeVar("T")
 _test, _deadline = "", math.inf
 
 
@@ -18,7 +16,7 @@ def start_clock(test: str) -> None:
     Path(path("harness", f"skipped.{test}")).unlink(missing_ok=True)
 
 
-def until_time_limit(runs: Iterable[T]) -> Iterator[T]:
+def until_time_limit[T](runs: Iterable[T]) -> Iterator[T]:
     """Yield the runs until the current test has used up its time, and record it if any were skipped."""
     for run in runs:
         if time.monotonic() > _deadline:

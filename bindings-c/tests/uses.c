@@ -260,9 +260,10 @@ static void a_job_whose_result_is_too_large_has_run(void) {
     GIVES(OK, quorlock_set_log(NULL, NULL));
     CHECK(warned == 1);
     quorlock_lease_free(lease);
-    GIVES(OK, quorlock_run_once_begin(job, &lease, &gave));
-    CHECK(!lease && gave && quorlock_value_type(gave) == QUORLOCK_TYPE_NIL);
-    quorlock_value_free(gave);
+    GIVES(INVALID, quorlock_run_once_begin(job, &lease, &gave));
+    CHECK(!lease && !gave);
+    GIVES(OK, quorlock_run_once_begin(job, &lease, NULL));
+    CHECK(!lease);
     quorlock_run_once_free(job);
     quorlock_client_free(client);
 }

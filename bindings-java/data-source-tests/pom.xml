@@ -72,13 +72,14 @@
     <dependency>
       <groupId>com.baomidou</groupId>
       <artifactId>dynamic-datasource-spring-boot4-starter</artifactId>
+      <!-- 4.6.0 depends on an artifact that is not published. -->
       <version>4.5.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.apache.shardingsphere</groupId>
       <artifactId>shardingsphere-jdbc</artifactId>
-      <version>5.5.2</version>
+      <version>5.5.3</version>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -12,7 +12,7 @@
   <description>Compiles and runs the manual's Kotlin</description>
 
   <properties>
-    <kotlin.version>2.4.21</kotlin.version>
+    <kotlin.version>2.5.0</kotlin.version>
   </properties>
 
   <dependencies>
@@ -50,7 +50,7 @@
         <artifactId>kotlin-maven-plugin</artifactId>
         <version>${kotlin.version}</version>
         <configuration>
-          <jvmTarget>17</jvmTarget>
+          <jvmTarget>25</jvmTarget>
           <args>
             <arg>-Werror</arg>
           </args>

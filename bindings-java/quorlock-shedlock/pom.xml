@@ -22,7 +22,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
-      <version>7.10.1</version>
+      <version>7.12.0</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>

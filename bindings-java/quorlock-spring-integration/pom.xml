@@ -22,7 +22,7 @@
     <dependency>
       <groupId>org.springframework.integration</groupId>
       <artifactId>spring-integration-core</artifactId>
-      <version>7.2.0</version>
+      <version>7.2.1</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>

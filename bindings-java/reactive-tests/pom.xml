@@ -27,7 +27,7 @@
     <dependency>
       <groupId>io.projectreactor</groupId>
       <artifactId>reactor-core</artifactId>
-      <version>3.9.0</version>
+      <version>3.9.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -39,14 +39,14 @@
     <dependency>
       <groupId>io.vertx</groupId>
       <artifactId>vertx-core</artifactId>
-      <version>5.2.3</version>
+      <version>5.2.5</version>
       <scope>test</scope>
     </dependency>
     <!-- javac warns without the annotations on Vert.x's interfaces. -->
     <dependency>
       <groupId>io.vertx</groupId>
       <artifactId>vertx-codegen-api</artifactId>
-      <version>5.2.3</version>
+      <version>5.2.5</version>
       <scope>test</scope>
     </dependency>
     <dependency>

@@ -13,7 +13,7 @@
 
   <properties>
     <spring-boot.version>${spring-boot-4.version}</spring-boot.version>
-    <mybatis-spring.version>4.0.0</mybatis-spring.version>
+    <mybatis-spring.version>4.1.0</mybatis-spring.version>
     <maven.compiler.parameters>true</maven.compiler.parameters>
   </properties>
 
@@ -77,7 +77,7 @@
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-spring</artifactId>
-      <version>7.10.1</version>
+      <version>7.12.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -118,7 +118,7 @@
     <dependency>
       <groupId>org.mybatis</groupId>
       <artifactId>mybatis</artifactId>
-      <version>3.5.19</version>
+      <version>3.6.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -127,11 +127,10 @@
       <version>${mybatis-spring.version}</version>
       <scope>test</scope>
     </dependency>
-    <!-- The last line of versions that runs on Java 17. -->
     <dependency>
       <groupId>org.jooq</groupId>
       <artifactId>jooq</artifactId>
-      <version>3.19.35</version>
+      <version>3.21.10</version>
       <scope>test</scope>
     </dependency>
     <dependency>

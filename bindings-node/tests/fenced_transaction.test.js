@@ -2,13 +2,13 @@
 // Fenced transactions on SQLite. The other drivers are in slow/.
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
-const { DatabaseSync } = require('@photostructure/sqlite') // node:sqlite, for Node 20
+const { DatabaseSync } = require('node:sqlite')
 const { claimFence, fencedTransaction, pruneFences } = require('../lib/sql.js')
 const { deposit, setUp, sqliteCases } = require('./fenced_transaction_cases.js')
 const { fails } = require('./helpers.js')
 
 // This port's all() omits SQLite's error code, so an outdated snapshot looks like a locked database.
-sqliteCases('node:sqlite', DatabaseSync, { conflict: 'QUORLOCK_BUSY' })
+sqliteCases('node:sqlite', DatabaseSync)
 
 test('invalid arguments are named before the database is used', async (t) => {
   const db = new DatabaseSync(':memory:')

@@ -30,7 +30,7 @@ async function setUp(t, db) {
 }
 
 // `open(t)` returns a connection or a pool whose transactions keep a snapshot.
-function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLOCK_CONFLICT' } = {}) {
+function cases(name, open, { pool = false, concurrent = pool } = {}) {
   test(`${name}: commits, rolls back, rejects a former holder and prunes`, async (t) => {
     const db = await open(t)
     const { old, lease } = await setUp(t, db)
@@ -113,7 +113,7 @@ function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLO
     await fails(fencedTransaction(db, lease, deposit), 'QUORLOCK_INVALID')
     await (name.startsWith('mysql') ? fails(createFenceTable(db), 'QUORLOCK_INVALID') : createFenceTable(db))
     await fencedTransaction(other, old, deposit)
-    await fails(claimFence(db, lease), conflict)
+    await fails(claimFence(db, lease), 'QUORLOCK_CONFLICT')
     await run(db, 'ROLLBACK')
     await run(db, 'BEGIN')
     await claimFence(db, lease)
@@ -123,7 +123,7 @@ function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLO
   })
 }
 
-function sqliteCases(name, Database, options) {
+function sqliteCases(name, Database) {
   const folder = mkdtempSync(join(tmpdir(), 'quorlock-'))
   after(() => rmSync(folder, { recursive: true }))
   const open = (t) => {
@@ -132,7 +132,7 @@ function sqliteCases(name, Database, options) {
     db.exec('PRAGMA journal_mode = WAL')
     return db
   }
-  cases(name, open, { concurrent: true, ...options })
+  cases(name, open, { concurrent: true })
 
   test(`${name}: nothing runs after a caught error that has ended the transaction`, async (t) => {
     const db = open(t)

@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict')
 const { readFileSync } = require('node:fs')
 const { join } = require('node:path')
-const { DatabaseSync } = require('@photostructure/sqlite')
+const { DatabaseSync } = require('node:sqlite')
 const Redis = require('ioredis')
 const quorlock = require('../index.js')
 const { Redlock } = require('../lib/redlock.js')

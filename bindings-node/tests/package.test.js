@@ -6,7 +6,7 @@ const { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } 
 const { tmpdir } = require('node:os')
 const { join } = require('node:path')
 const test = require('node:test')
-const ts = require('typescript')
+const ts = require('@typescript/typescript6')
 const quorlock = require('../index.js')
 const { types } = require('../lib/options.js')
 const { package_, testbed } = require('./helpers.js')

@@ -6,7 +6,7 @@ const { EventEmitter, once } = require('node:events')
 const { hostname } = require('node:os')
 const test = require('node:test')
 const { runInNewContext } = require('node:vm')
-const { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } = require('@opentelemetry/sdk-trace-node')
+const { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } = require('@opentelemetry/sdk-trace')
 const { instrument, uninstrument } = require('../lib/telemetry.js')
 const { connect, fails, package_, testbed, until, warnings } = require('./helpers.js')
 
@@ -235,7 +235,7 @@ test('jobMetrics takes one name or several', async (t) => {
 
 test('a run has an acquire span and a hold span, and a skip only the first', async (t) => {
   const spans = new InMemorySpanExporter()
-  instrument({ tracerProvider: new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] }) })
+  instrument({ tracerProvider: new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter: spans })] }) })
   t.after(uninstrument)
   const [a] = await machines(t)
   const job = a.scheduled('traced', { maxAttempts: 1 })

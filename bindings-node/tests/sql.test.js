@@ -51,7 +51,7 @@ async function open(require, kind, where) {
     return { db, method: 'query', run: async (sql) => (await db.query(sql)).rows, end: () => db.end() }
   }
   if (kind.includes('sqlite')) {
-    const { DatabaseSync } = require('@photostructure/sqlite') // which is node:sqlite, for Node 20
+    const { DatabaseSync } = require('node:sqlite')
     const careless = { enableDoubleQuotedStringLiterals: true }
     const db = kind === 'sqlite' ? require('better-sqlite3')(where) : new DatabaseSync(where, careless)
     const run = async (sql) => (sql.startsWith('SELECT') ? db.prepare(sql).all() : db.exec(sql))

@@ -4,7 +4,7 @@ const assert = require('node:assert/strict')
 const { getEventListeners, once } = require('node:events')
 const test = require('node:test')
 const { Worker } = require('node:worker_threads')
-const ts = require('typescript')
+const ts = require('@typescript/typescript6')
 const { Lease, QuorlockError } = require('../index.js')
 const { Child, connect, fails, package_, sleep, testbed, until, within } = require('./helpers.js')
 
@@ -154,16 +154,16 @@ test('a job runs once, and everybody is given what it gave', async (t) => {
     return 'hello'
   }
   const calls = Array.from({ length: 20 }, (_, i) => (i % 2 ? a : b).runOnce('nightly', { keep: 60_000 }, job))
-  for (const result of await Promise.all(calls)) assert.deepEqual(result, Buffer.from('hello'))
+  for (const result of await Promise.all(calls)) assert.equal(result, 'hello')
   assert.equal(runs, 1)
 
   const nightly = a.runOnce('nightly', { keep: 60_000 })
   assert.equal(nightly.name, 'nightly')
-  assert.deepEqual(await nightly.result(), Buffer.from('hello'))
+  assert.equal(await nightly.result(), 'hello')
   assert.equal(await nightly.forget(), undefined)
   assert.equal(await nightly.result(), undefined)
   const bytes = Uint8Array.of(0, 255, 10)
-  for (const [given, kept] of [[bytes, Buffer.from(bytes)], ['', Buffer.alloc(0)], [null, null], [undefined, null]]) {
+  for (const [given, kept] of [[bytes, Buffer.from(bytes)], ['', ''], [null, null], [undefined, null]]) {
     assert.deepEqual(await nightly.run(() => given), kept)
     assert.deepEqual(await nightly.run(() => assert.fail()), kept)
     assert.deepEqual(await nightly.result(), kept)

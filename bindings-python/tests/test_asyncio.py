@@ -22,8 +22,10 @@ Keys = Callable[[], list[str]]
 
 
 def run(url: str, body: Callable[[AsyncClient], Awaitable[Any]], **options: Any) -> Any:
+    options.setdefault("server_timeout", 1)
+
     async def main() -> Any:
-        async with AsyncClient(url, **({"server_timeout": 1} | options)) as client:
+        async with AsyncClient(url, **options) as client:
             return await body(client)
 
     return asyncio.run(main())

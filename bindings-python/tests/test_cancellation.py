@@ -4,7 +4,6 @@
 import asyncio
 import contextlib
 import random
-import sys
 
 import anyio
 import pytest
@@ -20,7 +19,6 @@ HANG_LIMIT = 30
 @pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
 def run(request, url, monkeypatch):
     monkeypatch.setattr(_cancellation, "_GRACE", 0.004)
-    monkeypatch.setattr(_cancellation, "_WAIT_FOR_GRACE", 0.004)
     monkeypatch.setattr(_cancellation, "INTERVAL", 0.002)
 
     async def main(body):
@@ -39,7 +37,7 @@ def run(request, url, monkeypatch):
 
 @pytest.fixture
 def endless_grace(run, monkeypatch):
-    """Only a cancellation that `wait_for` swallows is repeated before the test times out."""
+    """No cancellation is repeated before the test times out."""
     monkeypatch.setattr(_cancellation, "_GRACE", 2 * HANG_LIMIT)
 
 
@@ -55,7 +53,7 @@ async def forever():
 
 async def several_checks():
     for _ in range(8):
-        await asyncio.sleep(_cancellation._WAIT_FOR_GRACE)
+        await asyncio.sleep(2 * _cancellation.INTERVAL)
 
 
 async def start(client, work):
@@ -313,7 +311,7 @@ async def beside_a_busy_parent(work):
 
 
 @pytest.mark.parametrize("way", [*WAYS[:8], in_a_task_that_the_clean_up_only_cancels, beside_a_busy_parent])
-def test_a_cancellation_that_wait_for_swallows_is_repeated_promptly(run, endless_grace, way):
+def test_the_first_cancellation_ends_a_loop_around_wait_for(run, endless_grace, way):
     async def body(client):
         ended = asyncio.Semaphore(0)
 
@@ -331,7 +329,7 @@ def test_a_cancellation_that_wait_for_swallows_is_repeated_promptly(run, endless
 
 
 @pytest.mark.parametrize("way", [directly, in_a_task, in_gather, in_wait_for, in_a_task_group])
-def test_a_consumer_whose_wait_for_swallows_every_cancellation_ends_and_cleans_up(run, endless_grace, way):
+def test_a_consumer_whose_queue_is_never_empty_ends_and_cleans_up(run, endless_grace, way):
     async def body(client):
         backlog, cleaned = asyncio.Queue(), asyncio.Event()
 
@@ -340,8 +338,7 @@ def test_a_consumer_whose_wait_for_swallows_every_cancellation_ends_and_cleans_u
                 while "closed" not in repr(client):
                     backlog.put_nowait(1)
                     await asyncio.wait_for(backlog.get(), 600)
-                    if sys.version_info >= (3, 12):  # There, `wait_for` does not suspend unless its call does.
-                        await asyncio.sleep(0)
+                    await asyncio.sleep(0)  # `wait_for` does not suspend unless its call does.
             finally:
                 await in_wait_for(several_checks)
                 cleaned.set()
@@ -433,7 +430,7 @@ def test_the_handler_of_a_task_group_that_swallows_the_cancellation_is_work(run)
                     group.create_task(fail())
                     await asyncio.sleep(0)
         except ExceptionGroup:
-            # Since Python 3.13, the group itself cancels its parent once more.
+            # The group itself cancels its parent once more.
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(0)
             await forever()
@@ -441,29 +438,13 @@ def test_the_handler_of_a_task_group_that_swallows_the_cancellation_is_work(run)
     run(lambda client: ends_as_lost(client, work))
 
 
-@contextlib.asynccontextmanager
-async def backported_timeout(delay):
-    """Before Python 3.11.3, `asyncio.timeout` raises CancelledError in a task that was cancelled earlier, with or without quorlock."""
-    cancelling = asyncio.current_task().cancelling()
-    try:
-        async with asyncio.timeout(delay) as scope:
-            yield
-    except asyncio.CancelledError as error:
-        if scope.expired() and asyncio.current_task().cancelling() <= cancelling:
-            raise TimeoutError from error
-        raise
-
-
-timeout_after = asyncio.timeout if sys.version_info >= (3, 11, 3) else backported_timeout
-
-
 async def time_out():
-    async with timeout_after(0):
+    async with asyncio.timeout(0):
         await forever()
 
 
 async def time_out_in_a_task_group():
-    async with timeout_after(0), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(0), asyncio.TaskGroup() as group:
         group.create_task(forever())
         await forever()
 
@@ -511,7 +492,7 @@ def test_task_groups_that_fail_in_the_clean_up_are_no_cancellation_from_outside(
             await forever()
         finally:
             for _ in range(2):
-                # Since Python 3.13, the group itself cancels its parent once more.
+                # The group itself cancels its parent once more.
                 with contextlib.suppress(asyncio.CancelledError):
                     await fail_a_task_group()
                     if outside:
@@ -653,7 +634,7 @@ async def translated_error(clean):
     try:
         await in_a_task_group(driver)
     except* ConnectionError:
-        # Since Python 3.13, the group itself cancels its parent once more.
+        # The group itself cancels its parent once more.
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.sleep(0)
         await clean()

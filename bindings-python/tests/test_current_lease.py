@@ -43,7 +43,7 @@ def test_a_with_block_sets_the_current_lease(client: Client, url: str) -> None:
             assert current_lease() is inner
         assert current_lease() is outer
 
-    def dependency() -> Generator[None, None, None]:
+    def dependency() -> Generator[None]:
         with client.lock("a"):
             yield
 

@@ -55,7 +55,7 @@ def test_nesting_is_allowed_while_permits_or_read_access_remain(client: quorlock
 
 
 def test_a_block_that_another_thread_or_task_can_end_is_no_deadlock(client: quorlock.Client, url: str) -> None:
-    def order(wait: float) -> Generator[None, None, None]:  # like a FastAPI dependency
+    def order(wait: float) -> Generator[None]:  # like a FastAPI dependency
         with client.lock("a", wait=wait):
             yield
 

@@ -80,6 +80,7 @@ print("done", flush=True)
 
 
 def test_ctrl_c_as_a_wait_begins(url: str, client: quorlock.Client, keys: Keys) -> None:
+    lease = client.acquire("a")
     process = python(
         """
 import sys, quorlock
@@ -95,7 +96,7 @@ for _ in range(100):
 """,
         url,
     )
-    with client.lock("a"):
+    with lease:
         for _ in range(100):
             assert line(process) == "waiting"
             end = time.monotonic() + random.uniform(0, 0.0003)

@@ -51,7 +51,7 @@ def test_another_thread_is_excluded_even_with_a_copy_of_the_context(client: Clie
 
 
 def test_requests_that_share_a_pool_thread_exclude_each_other(client: Client) -> None:
-    def dependency() -> Generator[None, None, None]:  # FastAPI runs each step in a copy of the request's context
+    def dependency() -> Generator[None]:  # FastAPI runs each step in a copy of the request's context
         with client.lock("a", reentrant=True, wait=0):
             yield
 

@@ -11,14 +11,13 @@ import threading
 import types
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from bed import Bed, finish, python
 
 import quorlock
 
-T = TypeVar("T")
 Keys = Callable[[], list[str]]
 THREADS = 16
 
@@ -32,7 +31,7 @@ def frequent_switches() -> Iterator[None]:
     sys.setswitchinterval(interval)
 
 
-def concurrently(work: Callable[[int], T]) -> list[T]:
+def concurrently[T](work: Callable[[int], T]) -> list[T]:
     """Start `work(number)` in all threads at the same moment, and return the results."""
     barrier = threading.Barrier(THREADS, timeout=60)
 
@@ -44,7 +43,7 @@ def concurrently(work: Callable[[int], T]) -> list[T]:
         return list(pool.map(run, range(THREADS)))
 
 
-def in_a_thread(work: Callable[[], T]) -> T:
+def in_a_thread[T](work: Callable[[], T]) -> T:
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(work).result()
 
@@ -202,7 +201,7 @@ def test_a_generator_that_another_thread_closes_releases_its_own_permit(client: 
     """The garbage collector does this on any thread."""
     semaphore = client.semaphore("a", 3)
 
-    def rows() -> Generator[quorlock.Lease, None, None]:
+    def rows() -> Generator[quorlock.Lease]:
         with semaphore as lease:
             yield lease
 

@@ -5,7 +5,7 @@
 
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { DatabaseSync } from '@photostructure/sqlite' // the API of node:sqlite, which newer Node has built in
+import { DatabaseSync } from 'node:sqlite'
 import { Client } from 'quorlock'
 
 const [database, increments, pauseAt, mode, ...urls] = process.argv.slice(2)

@@ -2,7 +2,7 @@
 //
 //     node fenced_write.js orders.db paid [seconds of work before the write]
 import { setTimeout as sleep } from 'node:timers/promises'
-import { DatabaseSync } from '@photostructure/sqlite' // the API of node:sqlite, which newer Node has built in
+import { DatabaseSync } from 'node:sqlite'
 import { Client } from 'quorlock'
 
 const [database, state, work = '0'] = process.argv.slice(2)

@@ -16,7 +16,7 @@ const entries = Object.entries(require(join(folder, 'package.json')).exports).fl
 )
 
 function declared() {
-  const ts = createRequire(join(__dirname, '../../bindings-node/package.json'))('typescript')
+  const ts = createRequire(join(__dirname, '../../bindings-node/package.json'))('@typescript/typescript6')
   const options = { module: ts.ModuleKind.Node16, strict: true, types: [], lib: ['lib.es2022.d.ts', 'lib.esnext.disposable.d.ts'] }
   const program = ts.createProgram(entries.map(({ types }) => join(folder, types)), options)
   const checker = program.getTypeChecker()

@@ -132,7 +132,7 @@ class Deploy:
         # Other parts of `make test-all` replace the library meanwhile, so it can be missing for a moment.
         library = self.folder / "libquorlock.so.0"
         eventually(lambda: shutil.copy(ROOT / "target/ci/libquorlock.so", library), lambda: "run `make clib PROFILE=ci`")
-        self.start("cc", "-std=c11", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{ROOT}/include", "daemon.c", library, "-o", "daemon").exits()
+        self.start("cc", "-std=c23", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{ROOT}/include", "daemon.c", library, "-o", "daemon").exits()
         self.program, self.lock = self.start("./daemon", LD_LIBRARY_PATH=str(self.folder)), "report"
 
     def begin(self, recipe, short_drain=False):

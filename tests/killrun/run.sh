@@ -11,7 +11,7 @@ export PYTHONPATH=$root/tests:$root/tests/support
 cp "$here/worker.mjs" "$out/node"
 export PKG_CONFIG_PATH=$out/prefix/lib/pkgconfig
 # shellcheck disable=SC2046
-cc -std=c11 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/worker.c" \
+cc -std=c23 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/worker.c" \
   $(pkg-config --cflags --libs quorlock) -Wl,-rpath,"$out/prefix/lib"
 javac -Xlint:all -Werror -cp "$out/java/quorlock.jar" -d "$out/java" "$here/Worker.java"
 # Workers restart all the time, so these options make a JVM start quickly, stay small, and leave no files when it is killed.

@@ -13,7 +13,7 @@ tools/conda.sh $home 'python ==3.14.7 *_cp314t' pip
 cat bindings-python/requirements-{test,hosts}.txt | grep -vFf <(excluded package | sed 's/$/==/') >$home/requirements.txt
 pip() { $home/bin/python -m pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile "$@"; }
 pip --only-binary :all: -r $home/requirements.txt
-pip --force-reinstall "$1"
+pip --force-reinstall --ignore-requires-python "$1"
 
 # PYTHON_GIL stays unset: it would hide a module that enables the GIL, which otherwise causes a warning and fails the test.
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.

@@ -37,13 +37,13 @@ run() { timeout 900 "${emulator[@]}" "$@"; }
 
 pip_install() { # DIRECTORY ARGUMENT...
     target/tools/bin/python -m pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile \
-        --only-binary :all: --python-version 3.13 --platform "$wheel_tag" --target "$@"
+        --only-binary :all: --python-version 3.15 --platform "$wheel_tag" --target "$@"
 }
 
 # --- C ----------------------------------------------------------------------------------------------------------------
 
 compile() { # NAME FLAG...
-    target/tools/bin/python -m ziglang cc "${cc_flags[@]}" -std=c11 -DUNOPTIMIZED_CORE -O0 -fno-sanitize=undefined -w \
+    target/tools/bin/python -m ziglang cc "${cc_flags[@]}" -std=c23 -DUNOPTIMIZED_CORE -O0 -fno-sanitize=undefined -w \
         "bindings-c/tests/$1.c" -o "$work/$1" "${@:2}"
 }
 
@@ -95,7 +95,7 @@ elf_headers() {
 python_on_arm64() {
     # shellcheck disable=SC2046
     pip_install "$work/pytest" $(grep -hE '^(pytest|pytest-timeout|redis)==' bindings-python/requirements-*.txt)
-    PYTHONPATH=$work/site:$work/pytest run "$debian/usr/bin/python3" -S -m pytest -q -W ignore::pytest.PytestUnknownMarkWarning \
+    PYTHONPATH=$work/site:$work/pytest run "$home/python/bin/python3" -S -m pytest -q -W ignore::pytest.PytestUnknownMarkWarning \
         bindings-python/tests/test_conformance.py -k 'test_conformance[sync-'
 }
 
@@ -143,9 +143,10 @@ command_line() {
 
 rm -rf "$work"
 mkdir -p "$work"
-# In Debian 12, Node.js is too old for quorlock, and musl is too old for Node.js. The C programs do run with this machine's musl.
+# In Debian 12, Node.js is too old for the tests, and musl is too old for Node.js. The C programs do run with this machine's musl.
 if [ $platform = arm64 ]; then
-    tools/debian.sh "$debian" trixie arm64 python3 nodejs
+    tools/debian.sh "$debian" trixie arm64 nodejs
+    tools/conda.sh --platform linux-aarch64 "$home/python" 'python ==3.15.1 *_cp315'
     tools/debian.sh "$home/qemu" trixie "$(dpkg --print-architecture)" qemu-user
 else
     tools/debian.sh "$debian" trixie "$(dpkg --print-architecture)" musl

@@ -15,7 +15,7 @@ cargo test --profile ci -p quorlock-tests --test servers conformance:: -- --skip
 echo "== C"
 cargo build --profile ci -p quorlock-c
 for name in conformance process guest; do
-    cc -std=c11 -DUNOPTIMIZED_CORE -Iinclude "bindings-c/tests/$name.c" -L"$built" -lquorlock -Wl,-rpath,"$built" -pthread -o "$work/$name"
+    cc -std=c23 -DUNOPTIMIZED_CORE -Iinclude "bindings-c/tests/$name.c" -L"$built" -lquorlock -Wl,-rpath,"$built" -pthread -o "$work/$name"
 done
 "$work/conformance" tests/conformance/*.scenario
 "$work/process"

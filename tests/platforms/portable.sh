@@ -17,10 +17,9 @@ rust_tests=(cargo test --profile ci -p quorlock -p quorlock-tests --no-default-f
 
 # Starts from the dependencies of the native build, whose own programs other tests may be using.
 copy_dependencies() {
-    [ ! -d "$built" ] && [ -d "$native/ci/deps" ] || return 0
+    [ ! -d "$built" ] && [ -d "$native/ci/build" ] || return 0
     mkdir -p "$built"
-    flock "$native/ci/.cargo-lock" tar -cC "$native/ci" --format=posix --exclude='*quorlock*' --exclude='servers-*' \
-        .fingerprint build deps | tar -xC "$built"
+    flock "$native/ci/.cargo-lock" tar -cC "$native/ci" --format=posix --exclude='*quorlock*' build | tar -xC "$built"
 }
 
 build() {
@@ -62,7 +61,7 @@ command_line() {
 c_programs() { # NAME...
     cp "$built/libquorlock.so" "$work/libquorlock.so.0"
     for name in "$@"; do
-        gcc -std=c11 -DUNOPTIMIZED_CORE -Iinclude "bindings-c/tests/$name.c" "$work/libquorlock.so.0" -Wl,-rpath,"$work" -pthread -lm -o "$work/$name"
+        gcc -std=c23 -DUNOPTIMIZED_CORE -Iinclude "bindings-c/tests/$name.c" "$work/libquorlock.so.0" -Wl,-rpath,"$work" -pthread -lm -o "$work/$name"
         timeout 240 "$work/$name"
     done
 }

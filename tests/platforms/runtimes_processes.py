@@ -16,7 +16,7 @@ from bed import Bed, until
 
 RUNTIMES = Path(os.environ["RUNTIMES"])
 COMMANDS = {
-    "node": [f"{RUNTIMES}/node-24/bin/node"],
+    "node": ["node"],
     "bun": [f"{RUNTIMES}/bun/node_modules/binary/bin/bun", "--no-install"],
     # Only `process.kill` in these tests needs --allow-run.
     "deno": [f"{RUNTIMES}/deno/bin/deno", "run", "--allow-ffi", "--allow-read", "--allow-run"],

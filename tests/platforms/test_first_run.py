@@ -111,28 +111,28 @@ def test_a_linux_without_apt_names_what_is_missing(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("program", "old", "oldest", "message"),
     [
-        ("rustc", "rustc 1.88.0 (6b00bc388 2025-06-23)", "rustc 1.89.0-nightly", "Rust 1.89 or later"),
-        ("rustc", "rustc 1.9.0", "rustc 1.100.0", "Rust 1.89 or later"),
-        ("node", "v18.20.5", "v20.0.0", "Node.js 20 or later"),
-        ("other-python", "Python 3.10.12", "Python 3.11.0", "Python 3.11 or later"),
+        ("rustc", "rustc 1.99.0 (6b00bc388 2026-09-28)", "rustc 1.100.0-nightly", "Rust 1.100 or later"),
+        ("rustc", "rustc 1.9.0", "rustc 1.100.0", "Rust 1.100 or later"),
+        ("node", "v24.16.0", "v26.0.0", "Node.js 26 or later"),
+        ("other-python", "Python 3.14.8", "Python 3.15.0", "Python 3.15 or later"),
     ],
 )
 def test_only_a_toolchain_that_cannot_work_is_refused(mac: Machine, program: str, old: str, oldest: str, message: str) -> None:
     mac.link(BREWED)
     mac.add("cargo", ":")
     mac.add("python3", "echo Python 3.9.6")
-    mac.add("other-python", "echo Python 3.13.1")
+    mac.add("other-python", "echo Python 3.15.1")
     mac.add(program, f"echo '{old}'")
     assert message in mac.refusal("demo", "PYTHON=other-python")
     mac.add(program, f"echo '{oldest}'")
     mac.make("demo-build", "PYTHON=other-python")
 
 
-def test_the_jar_needs_only_rust_and_a_maven_with_java_17(mac: Machine) -> None:
+def test_the_jar_needs_only_rust_and_a_maven_with_java_25(mac: Machine) -> None:
     mac.remove("node npm python3")
-    mac.add("mvn", "echo Apache Maven 3.6.0; echo Java version: 11.0.2, vendor: Homebrew")
-    assert re.search("Maven 3.6.3 or later.*\n.*Java 17 or later", mac.refusal("jar"))
-    mac.add("mvn", "echo Apache Maven 3.6.3; echo Java version: 17, vendor: Homebrew")
+    mac.add("mvn", "echo Apache Maven 3.9.9; echo Java version: 21.0.2, vendor: Homebrew")
+    assert re.search("Maven 3.10 or later.*\n.*Java 25 or later", mac.refusal("jar"))
+    mac.add("mvn", "echo Apache Maven 3.10.0; echo Java version: 25, vendor: Homebrew")
     mac.make("setup-jar")
 
 
@@ -144,9 +144,9 @@ def test_a_wrong_java_home_is_left_to_maven_to_report(mac: Machine) -> None:
 def test_the_venv_package_is_offered_if_python_is_another_name_for_python3(tmp_path: Path) -> None:
     linux = Machine(tmp_path, "Linux")
     linux.link(BREWED)
-    for name in ("python3", "python3.11"):
-        linux.add(name, '[ "$1" = --version ] && echo Python 3.11.2')
-    printed = linux.refusal("demo", "PYTHON=python3.11")
+    for name in ("python3", "python3.15"):
+        linux.add(name, '[ "$1" = --version ] && echo Python 3.15.1')
+    printed = linux.refusal("demo", "PYTHON=python3.15")
     assert " python3-venv" in printed and "cannot create" not in printed
 
 

@@ -100,7 +100,7 @@ def c(source):
     def build(text, folder, start):
         # Other parts of `make test-all` replace the library meanwhile, so it can be missing for a moment.
         library = eventually(lambda: shutil.copy(ROOT / f"target/{PROFILE}/libquorlock.so", folder / "libquorlock.so.0"))
-        flags = ["-std=c11", "-Wall", "-Wextra", "-Werror", "-pthread", f"-DTTL_MS={TTL}000", f"-I{ROOT}/include", f"-Wl,-rpath,{folder}"]
+        flags = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-pthread", f"-DTTL_MS={TTL}000", f"-I{ROOT}/include", f"-Wl,-rpath,{folder}"]
         start("cc", *flags, source, library, "-o", "program").exits()
         return ["./program"]
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Builds the packages of the rehearsal as the release workflow does, but only for this machine, and with the oldest toolchains
-# that README.md states. It works on a copy of the working tree, because configure.py edits the manifests.
+# Builds the packages of the rehearsal as the release workflow does, but only for this machine.
+# It works on a copy of the working tree, because configure.py edits the manifests.
 # The result is target/release-check/packages.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -8,23 +8,12 @@ root=$PWD
 work=$root/target/release-check
 triple=$(rustc -vV | sed -n 's/^host: //p')
 
-stated() { grep -oP "^The oldest supported versions are.* $1 \K\d+(\.\d+)?" README.md || { echo "README.md states no oldest version of $1" >&2 && false; }; }
-rust=$(stated Rust)
-python=$(stated Python)
-node=$(stated Node.js)
-java=$(stated Java)
-tools/conda.sh target/oldest/rust "rust $rust.*"
-tools/conda.sh target/oldest/python "python ==$python.0"
-tools/conda.sh target/oldest/node "nodejs $node.*"
-tools/conda.sh target/oldest/java "openjdk $java.*"
-
 # The copy keeps its target folder, and its files keep their times, so a second run compiles only what has changed.
 mkdir -p "$work/tree"
 find "$work/tree" -mindepth 1 -maxdepth 1 ! -name target -exec rm -rf {} +
 rm -rf "$work"/{packages,tree/target/dist}
 git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$work/tree"
 
-# conda-forge's Rust has no musl target, so this uses the machine's. The wheel has the same command, built with the oldest Rust.
 make PROFILE=ci PACKAGES="$work/packages" command-archive
 
 cd "$work/tree"
@@ -32,10 +21,7 @@ git init --quiet --initial-branch=main
 git add --all
 git -c user.name=Rehearsal -c user.email=rehearsal@example.invalid commit --quiet --no-gpg-sign --no-verify --message=Rehearsal
 unset CARGO_TARGET_DIR MAKEFLAGS
-PATH=$(printf '%s:' "$root"/target/oldest/{rust,python,node}/bin)$PATH
-export JAVA_HOME=$root/target/oldest/java/lib/jvm MAVEN_OPTS=-Dmaven.repo.local=$work/maven
-# conda-forge's JDK does not know a CA that was added to this machine, such as that of a company's mirror.
-[ ! -e /etc/ssl/certs/java/cacerts ] || MAVEN_OPTS+=" -Djavax.net.ssl.trustStore=/etc/ssl/certs/java/cacerts"
+export MAVEN_OPTS=-Dmaven.repo.local=$work/maven
 set -a
 . tests/release/settings.env
 set +a
@@ -56,4 +42,4 @@ cp target/dist/ci/*.whl "$work/packages/python"
 bindings-c/archive.sh "$triple" target/ci "$work/packages/c"
 
 build npm-packages java-packages checksums
-echo "ok built with $(rustc --version), $(python3 --version), Node.js $(node --version) and $("$JAVA_HOME/bin/javac" --version)"
+echo "ok built with $(rustc --version), $(python3 --version), Node.js $(node --version) and $(javac --version)"

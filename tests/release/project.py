@@ -8,7 +8,6 @@ from pathlib import Path
 from bed import ROOT
 from rehearsal import WORK, run, search_path
 
-OLDEST = ROOT / "target/oldest"
 BUILD = WORK / "tree/target"
 
 
@@ -23,6 +22,15 @@ class Project:
 
     def use(self, *folders: object) -> None:
         self.env["PATH"] = search_path(*folders, self.env["PATH"])
+
+    def use_node(self) -> None:
+        """Add only Node.js, because its folder may also have a compiler."""
+        folder = self.folder.with_name(f"{self.folder.name}-node")
+        folder.mkdir(exist_ok=True)
+        for name in ("node", "npm", "npx"):
+            if not (folder / name).exists():
+                (folder / name).symlink_to(shutil.which(name))
+        self.use(folder)
 
     def run(self, *command: object) -> str:
         return run(*command, cwd=self.folder, env=self.env)
@@ -43,8 +51,8 @@ class Project:
         assert self.run(command, "run", "backup", "--url", self.url, "--", "echo", "one machine at a time") == "one machine at a time\n"
 
 
-def use_oldest_rust(project: Project, target: Path) -> None:
-    project.use(OLDEST / "rust/bin", os.environ["PATH"])
+def use_rust(project: Project, target: Path) -> None:
+    project.use(os.environ["PATH"])
     project.env["CARGO_TARGET_DIR"] = str(target)
 
 

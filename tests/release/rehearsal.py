@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -16,7 +17,7 @@ from mock_registries import TOKEN, MockRegistries
 
 WORK = ROOT / "target/release-check"
 PACKAGES = WORK / "packages"
-NEW_NODE = ROOT / "target/runtimes/node-24/bin"
+NODE = Path(shutil.which("node"))
 NODE_MODULES = ROOT / "tests/release/node_modules"
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 SETTINGS = dict(line.split("=") for line in (ROOT / "tests/release/settings.env").read_text().splitlines())
@@ -55,7 +56,7 @@ class Rehearsal(contextlib.ExitStack):
         self.folder = folder
         self.secret_key = secret_key
         self.keyring = keyring
-        self.path = search_path(NEW_NODE, os.environ["PATH"])
+        self.path = os.environ["PATH"]
 
     def serve(self, *command: object) -> str:
         with socket.create_server(("127.0.0.1", 0)) as free:
@@ -84,7 +85,7 @@ class Rehearsal(contextlib.ExitStack):
         }
         config = folder / "verdaccio.yaml"
         config.write_text(json.dumps(verdaccio))
-        self.npm = self.serve(NEW_NODE / "node", NODE_MODULES / ".bin/verdaccio", "--config", config, "--listen", "127.0.0.1:{port}")
+        self.npm = self.serve(NODE, NODE_MODULES / ".bin/verdaccio", "--config", config, "--listen", "127.0.0.1:{port}")
         login = requests.put(f"{self.npm}/-/user/org.couchdb.user:rehearsal", json={"name": "rehearsal", "password": TOKEN}, timeout=60)
         (folder / "npmrc").write_text(f"{self.npm.removeprefix('http:')}/:_authToken={login.json()['token']}\nupdate-notifier=false\n")
 

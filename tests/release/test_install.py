@@ -1,15 +1,16 @@
-"""Each published package installs by name into an empty project, and runs README's example on the oldest supported runtime."""
+"""Each published package installs by name into an empty project, and runs README's example."""
 
 import json
 import os
 import re
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
 from bed import ROOT
-from project import BUILD, OLDEST, Project, copy_compiled_dependencies, use_oldest_rust
-from rehearsal import NEW_NODE, NODE_MODULES, SETTINGS, VERSION, WORK, Rehearsal, run
+from project import BUILD, Project, copy_compiled_dependencies, use_rust
+from rehearsal import NODE_MODULES, SETTINGS, VERSION, WORK, Rehearsal, run
 
 
 def pip_install(project: Project, released: Rehearsal, *options: str) -> None:
@@ -19,26 +20,26 @@ def pip_install(project: Project, released: Rehearsal, *options: str) -> None:
 
 
 def test_the_wheel(project: Project, released: Rehearsal) -> None:
-    project.run(OLDEST / "python/bin/python", "-m", "venv", "venv")
+    project.run(sys.executable, "-m", "venv", "venv")
     pip_install(project, released)
 
 
 def test_the_sdist(project: Project, released: Rehearsal) -> None:
-    project.run(OLDEST / "python/bin/python", "-m", "venv", "venv")
+    project.run(sys.executable, "-m", "venv", "venv")
     # The registry has only quorlock, so the build's own requirement comes from the usual one.
     maturin = re.search(r"maturin==[\d.]+", (ROOT / "bindings-python/pyproject.toml").read_text())[0]
     run(project.folder / "venv/bin/pip", "install", maturin)
     target = project.folder / "target"
     copy_compiled_dependencies(target)
-    use_oldest_rust(project, target)
+    use_rust(project, target)
     project.use(project.folder / "venv/bin")
     project.env["MATURIN_PEP517_ARGS"] = "--profile ci"
     pip_install(project, released, "--no-binary=quorlock", "--no-build-isolation")
 
 
 def npm_install(project: Project, released: Rehearsal, npm: str, package: object) -> None:
-    project.use(OLDEST / "node/bin" if npm == "oldest" else NEW_NODE)
-    command = ["npm"] if npm == "oldest" else ["node", NODE_MODULES / "npm/bin/npm-cli.js"]
+    project.use_node()
+    command = ["npm"] if npm == "bundled" else ["node", NODE_MODULES / "npm/bin/npm-cli.js"]
     project.write("package.json", "{}")
     project.run(*command, "install", "--userconfig", released.folder / "npmrc", "--registry", released.npm, "--no-audit", package)
     project.acquires("node", project.example("js", "orders.mjs"))
@@ -46,14 +47,14 @@ def npm_install(project: Project, released: Rehearsal, npm: str, package: object
     project.runs_a_job("node_modules/.bin/quorlock")
 
 
-@pytest.mark.parametrize("npm", ["oldest", "newest"])
+@pytest.mark.parametrize("npm", ["bundled", "newest"])
 def test_the_npm_package(project: Project, released: Rehearsal, npm: str) -> None:
     npm_install(project, released, npm, f"quorlock@{VERSION}")
     [library] = project.folder.glob("node_modules/**/*.node")
     assert json.loads(library.with_name("package.json").read_text())["name"].startswith(f"{SETTINGS['QUORLOCK_NPM_SCOPE']}/quorlock-")
 
 
-@pytest.mark.parametrize("npm", ["oldest", "newest"])
+@pytest.mark.parametrize("npm", ["bundled", "newest"])
 def test_the_tarball_of_make_npm(project: Project, released: Rehearsal, npm: str) -> None:
     npm_install(project, released, npm, BUILD / f"dist/ci/quorlock-{VERSION}.tgz")
 
@@ -61,7 +62,7 @@ def test_the_tarball_of_make_npm(project: Project, released: Rehearsal, npm: str
 @pytest.mark.parametrize("artifact", ["quorlock", "quorlock-spring-boot-starter"])
 def test_the_jar(project: Project, released: Rehearsal, artifact: str) -> None:
     """The starter depends on all other modules."""
-    group, java = SETTINGS["QUORLOCK_MAVEN_GROUP"], OLDEST / "java/lib/jvm"
+    group = SETTINGS["QUORLOCK_MAVEN_GROUP"]
     cached = WORK / "maven" / group.replace(".", "/")
     shutil.rmtree(cached, ignore_errors=True)
     pom = f"""<project>
@@ -74,11 +75,11 @@ def test_the_jar(project: Project, released: Rehearsal, artifact: str) -> None:
     options = ["--batch-mode", "--strict-checksums", f"-Dmaven.repo.local={WORK / 'maven'}", "-Dmdep.outputFile=classpath"]
     run("mvn", *options, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath", cwd=project.folder)
     assert ".jar>rehearsal=" in (cached / f"quorlock/{VERSION}/_remote.repositories").read_text()
-    project.acquires(java / "bin/java", "-cp", (project.folder / "classpath").read_text(), project.example("java", "Orders.java"))
+    project.acquires(shutil.which("java"), "-cp", (project.folder / "classpath").read_text(), project.example("java", "Orders.java"))
 
 
 def test_the_crate(project: Project, released: Rehearsal) -> None:
-    use_oldest_rust(project, WORK / "crate-user")
+    use_rust(project, WORK / "crate-user")
     project.env |= released.cargo_registry | {"CARGO_PROFILE_DEV_DEBUG": "false", "CARGO_INCREMENTAL": "0"}
     try:
         project.run("cargo", "init", "--vcs=none", "--name=orders")

@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 import pytest
 from registries import Npm
-from rehearsal import NEW_NODE, SETTINGS, search_path
+from rehearsal import SETTINGS
 from settings import ReleaseError, read_settings
 
 VERSION = "1.0.0"
@@ -84,7 +84,7 @@ def npm(server: ScanningRegistry, tmp_path: Path) -> Iterator[Npm]:
     address = f"//127.0.0.1:{server.server_port}"
     (tmp_path / ".npmrc").write_text(f"{address}/:_authToken=rehearsal\nupdate-notifier=false\n")
     # npm must not see the developer's tokens or configuration.
-    with patch.dict(os.environ, SETTINGS | {"HOME": str(tmp_path), "PATH": search_path(NEW_NODE, os.environ["PATH"])}, clear=True):
+    with patch.dict(os.environ, SETTINGS | {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}, clear=True):
         yield Npm({"registry": f"http:{address}"}, tmp_path, VERSION, read_settings())
 
 

@@ -5,12 +5,13 @@ import os
 import platform
 import re
 import shutil
+import sys
 from pathlib import Path
 
 import pytest
 from bed import ROOT
-from project import BUILD, OLDEST, Project
-from rehearsal import NEW_NODE, NODE_MODULES, PACKAGES, run
+from project import BUILD, Project
+from rehearsal import NODE_MODULES, PACKAGES, run
 from releases import copy
 
 PAGE = (ROOT / "docs/shipping.md").read_text()
@@ -21,23 +22,23 @@ PYTHON_IMAGE, NODE_IMAGE = re.findall(r"^```dockerfile\n(.*?)^```", PAGE, re.MUL
 def follow(project: Project, commands: str, clone: Path = BUILD.parent) -> str:
     """The rehearsal's clone has built its packages already, with the profile `ci`."""
     commands = commands.replace("/path/to/quorlock", str(clone)).replace("/dist/release/", "/dist/ci/")
-    env = project.env | {"PROFILE": "ci", "MAKEFLAGS": "", "PATH": f"{project.env['PATH']}:{OLDEST / 'rust/bin'}:{os.environ['PATH']}"}
+    env = project.env | {"PROFILE": "ci", "MAKEFLAGS": "", "PATH": f"{project.env['PATH']}:{os.environ['PATH']}"}
     return run(shutil.which("bash"), "-euo", "pipefail", "-c", commands, cwd=project.folder, env=env)
 
 
 def use_python(project: Project) -> None:
-    project.run(OLDEST / "python/bin/python", "-m", "venv", "venv")
+    project.run(sys.executable, "-m", "venv", "venv")
     project.use(project.folder / "venv/bin")
 
 
 def use_node(project: Project, npm: str) -> None:
-    project.use(OLDEST / "node/bin" if npm == "oldest" else NEW_NODE)
+    project.use_node()
     if npm == "newest":
         project.use(NODE_MODULES / ".bin")
     project.env["npm_config_offline"] = "true"
 
 
-def assert_image_works(project: Project, dockerfile: str, npm: str = "oldest") -> None:
+def assert_image_works(project: Project, dockerfile: str, npm: str = "bundled") -> None:
     """The image has neither the project's other files, nor its npm cache, nor a compiler."""
     image = Project(project.folder.parent / "image", project.folder.parent / "bin", project.url)
     image.folder.mkdir()
@@ -68,7 +69,7 @@ def test_the_wheel(project: Project) -> None:
     assert_image_works(project, PYTHON_IMAGE)
 
 
-@pytest.mark.parametrize("npm", ["oldest", "newest"])
+@pytest.mark.parametrize("npm", ["bundled", "newest"])
 def test_the_npm_package(project: Project, npm: str) -> None:
     use_node(project, npm)
     project.write("package.json", "{}")
@@ -78,7 +79,7 @@ def test_the_npm_package(project: Project, npm: str) -> None:
     assert 17 <= int(needed) <= int(platform.libc_ver()[1].split(".")[1])
 
 
-@pytest.mark.parametrize("npm", ["oldest", "newest"])
+@pytest.mark.parametrize("npm", ["bundled", "newest"])
 def test_the_packages_of_several_platforms(project: Project, tmp_path: Path, npm: str) -> None:
     """The rehearsal's build takes the place of `make linux`, which test-musl and test-arm64 run."""
     clone = copy(tmp_path / "clone", "Makefile", "make", "Cargo.toml", "Cargo.lock", "bindings-node", *(path.name for path in ROOT.glob("LICENSE-*")))

@@ -4,11 +4,12 @@ import os
 import shutil
 import tarfile
 import zipfile
+import sys
 from pathlib import Path
 
 import pytest
-from project import BUILD, OLDEST, Project, copy_compiled_dependencies
-from rehearsal import NEW_NODE, NODE_MODULES, VERSION, WORK, Rehearsal, run, search_path
+from project import BUILD, Project, copy_compiled_dependencies
+from rehearsal import NODE_MODULES, VERSION, WORK, Rehearsal, run
 from releases import LAST_RELEASE, extract
 
 DIST = BUILD / "dist/ci"
@@ -22,7 +23,7 @@ def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
         tree = extract(LAST_RELEASE, tmp_path_factory.mktemp("last-release"))
         copy_compiled_dependencies(tree / "target")
         env = {name: value for name, value in os.environ.items() if name not in ("CARGO_TARGET_DIR", "MAKEFLAGS")}
-        run("make", "PROFILE=ci", "wheel", "npm", cwd=tree, env=env | {"PATH": search_path(OLDEST / "rust/bin", env["PATH"])})
+        run("make", "PROFILE=ci", "wheel", "npm", cwd=tree, env=env)
         shutil.copytree(tree / "target/dist/ci", kept.with_suffix(".new"), dirs_exist_ok=True).rename(kept)
         shutil.rmtree(tree)
     return kept
@@ -49,7 +50,7 @@ def has_library_of(project: Project, package: Path) -> bool:
 @pytest.mark.parametrize("source", ["file", "registry"])
 def test_pip(project: Project, last_release: Path, request: pytest.FixtureRequest, source: str) -> None:
     old, new = the(last_release, "*.whl"), the(DIST, "*.whl")
-    project.run(OLDEST / "python/bin/python", "-m", "venv", "venv")
+    project.run(sys.executable, "-m", "venv", "venv")
     project.run("venv/bin/pip", "install", "--no-index", old)
     assert has_library_of(project, old) and not has_library_of(project, new)
 
@@ -63,11 +64,11 @@ def test_pip(project: Project, last_release: Path, request: pytest.FixtureReques
     project.acquires("venv/bin/python", project.example("python", "orders.py"))
 
 
-@pytest.mark.parametrize("npm", ["oldest", "newest"])
+@pytest.mark.parametrize("npm", ["bundled", "newest"])
 @pytest.mark.parametrize("source", ["file", "registry"])
 def test_npm(project: Project, last_release: Path, request: pytest.FixtureRequest, source: str, npm: str) -> None:
-    project.use(OLDEST / "node/bin" if npm == "oldest" else NEW_NODE)
-    command = [*(["npm"] if npm == "oldest" else ["node", NODE_MODULES / "npm/bin/npm-cli.js"]), "--no-audit"]
+    project.use_node()
+    command = [*(["npm"] if npm == "bundled" else ["node", NODE_MODULES / "npm/bin/npm-cli.js"]), "--no-audit"]
     old, new = the(last_release, "*.tgz"), the(DIST, "*.tgz")
     project.write("package.json", "{}")
     project.run(*command, "install", "--offline", shutil.copy(old, project.folder))

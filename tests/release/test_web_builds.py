@@ -13,9 +13,9 @@ import pytest
 import requests
 from bed import ROOT, until
 from project import Project
-from rehearsal import NEW_NODE, VERSION, Rehearsal, is_listening, run, search_path
+from rehearsal import VERSION, Rehearsal, is_listening, run
 
-ENV = os.environ | {"PATH": search_path(NEW_NODE, os.environ["PATH"]), "NEXT_TELEMETRY_DISABLED": "1"}
+ENV = os.environ | {"NEXT_TELEMETRY_DISABLED": "1"}
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +40,7 @@ def assert_takes_a_lock(project: Project, site: Path, output: str, main: str) ->
     # The output may name the project's files by their absolute paths.
     hidden = site.rename(site.with_name("hidden"))
     try:
-        with log.open("w") as file, subprocess.Popen([NEW_NODE / "node", main], cwd=deployed, env=env, stdout=file, stderr=file) as server:
+        with log.open("w") as file, subprocess.Popen(["node", main], cwd=deployed, env=env, stdout=file, stderr=file) as server:
             try:
                 until(lambda: server.poll() is not None or is_listening(port), limit=300)
                 assert server.poll() is None, log.read_text()

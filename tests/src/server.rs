@@ -244,7 +244,7 @@ impl Server {
         }
         let mut connection = self.connect(Some(TIMEOUT))?;
         let reply = connection.call(args);
-        *slot = Some(connection).filter(|_| reply.is_ok());
+        *slot = reply.is_ok().then_some(connection);
         reply
     }
 

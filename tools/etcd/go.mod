@@ -1,7 +1,7 @@
 // The newest etcd, for the tests. Its makers publish binaries only on GitHub, and `go install` rejects their module's replace directives.
 module quorlock/etcd
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

@@ -13,7 +13,7 @@
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
-      <version>2.13.2</version>
+      <version>2.15.0</version>
     </dependency>
   </dependencies>
 
@@ -21,7 +21,7 @@
     <plugins>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
       </plugin>
     </plugins>
   </build>
@@ -33,7 +33,7 @@
         <dependency>
           <groupId>org.redisson</groupId>
           <artifactId>redisson</artifactId>
-          <version>4.8.0</version>
+          <version>4.9.0</version>
         </dependency>
       </dependencies>
     </profile>
@@ -43,7 +43,7 @@
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot-starter-jdbc</artifactId>
-          <version>4.2.0</version>
+          <version>4.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.postgresql</groupId>

@@ -95,7 +95,7 @@ for (const format of ['cjs', 'esm']) {
 // Bundles the project with webpack, without any configuration for native libraries.
 async function packed(t, folder, filename, options) {
   const output = { path: join(folder, 'out'), filename }
-  const compiler = webpack({ mode: 'production', target: 'node20', context: folder, entry: './app.mjs', output, ...options })
+  const compiler = webpack({ mode: 'production', target: 'node26', context: folder, entry: './app.mjs', output, ...options })
   const stats = await promisify(compiler.run).call(compiler)
   await promisify(compiler.close).call(compiler)
   assert.equal(stats.toString({ all: false, errors: true, warnings: true }), '')

@@ -7,7 +7,7 @@ const { tmpdir } = require('node:os')
 const { join } = require('node:path')
 const test = require('node:test')
 const { setImmediate: nextTurn } = require('node:timers/promises')
-const ts = require('typescript')
+const ts = require('@typescript/typescript6')
 const { Client } = require('../../index.js')
 const { package_ } = require('../helpers.js')
 

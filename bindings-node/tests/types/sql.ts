@@ -1,7 +1,7 @@
 // What users of quorlock/sql write, for the type checker.
 import { QuorlockError, type Lease } from 'quorlock'
 import { claimFence, fencedTransaction, fencedUpdate, fencedUpsert, type FencedUpdate, type SqlDatabase } from 'quorlock/sql'
-import { DatabaseSync } from '@photostructure/sqlite' // node:sqlite, for Node 20
+import { DatabaseSync } from 'node:sqlite'
 import Database from 'better-sqlite3'
 import Redis from 'ioredis'
 import * as callbacks from 'mysql2'

@@ -118,7 +118,7 @@ def decorator(name: NameFunction, job: Callable[[str], AsyncScheduledJob]) -> As
     return decorate
 
 
-def _decorate(
+def _decorate[**P, R](
     function: Callable[P, Coroutine[Any, Any, R]], job_for: Callable[[tuple[Any, ...], dict[str, Any]], AsyncScheduledJob]
 ) -> AsyncScheduledFunction[P, R]:
     async def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:

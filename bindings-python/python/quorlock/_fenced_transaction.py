@@ -140,9 +140,9 @@ class FencedTransaction(Generic[_Db]):
         self._report(self._block.outcome, error)
 
 
-def fenced_transaction(
-    db: _Db, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None, release_after_claim: bool = False
-) -> FencedTransaction[_Db]:
+def fenced_transaction[Db](
+    db: Db, lease: BaseLease, *, wait: Duration | None = None, idle_timeout: Duration | None = None, release_after_claim: bool = False
+) -> FencedTransaction[Db]:
     """Run a block in a transaction that excludes the lock's other holders, even if the lease expires meanwhile.
 
         with client.lock("orders/42") as lease, fenced_transaction(db, lease):

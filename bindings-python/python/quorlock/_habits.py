@@ -2,11 +2,9 @@
 
 import functools
 from collections.abc import Callable, Mapping
-from typing import Any, Never, NoReturn, ParamSpec
+from typing import Any, Never, NoReturn
 
 from ._errors import InvalidArgumentError
-
-P = ParamSpec("P")
 
 _USE_URL = 'pass a URL such as "redis://user:password@host:6379/0", or use from_redis() with your redis-py client'
 _ON_THE_LOCK = "pass it to client.lock() or client.acquire()"
@@ -76,7 +74,7 @@ class AsyncOnly:
         """Python looks this up before it calls `__enter__`."""
 
 
-def checks_client_arguments(init: Callable[P, None]) -> Callable[P, None]:
+def checks_client_arguments[**P](init: Callable[P, None]) -> Callable[P, None]:
     """Decorate a client's constructor so that it explains redis-py's connection arguments."""
 
     @functools.wraps(init)

@@ -10,10 +10,9 @@
 | `Thread._context` | `inherited` | Keep a new thread from passing for its creator, who holds a lease. |
 | `Thread._delete` | `PatchSafeThread` | End a thread without an error after monkey-patching. |
 | What coroutines and greenlets refer to | `handled_exceptions` | Do not cancel a task again while it cleans up. |
-| The chain of awaits | `innermost_name`, `driver_of` | Notice that `wait_for` swallows a cancellation; find a generator's task. |
+| The chain of awaits | `driver_of` | Find a generator's task. |
 | `_fut_waiter`, `_children`, `_tasks` | `waiter`, `reached_by_cancel`, `awaited_tasks` | Follow a cancellation to other tasks. |
 | `_must_cancel`, `_cancel_requested` | `is_about_to_raise_cancellation` | Do not repeat a cancellation that is on its way. |
-| `_parent_cancel_requested` | `has_cancelled_parent`, `exiting_group` | Tell a failed TaskGroup from a cancellation from outside. |
 
 A few short reads stay with their callers, mostly because a wrapper would add a call to every acquire:
 
@@ -49,12 +48,6 @@ Origin: TypeAlias = weakref.ref[object] | tuple[int, CodeType, int] | None
 THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
 """Whether a new thread starts with a copy of its creator's context, as on free-threaded Python or with `-X thread_inherit_context=1`."""
 
-GROUPS_LEAK_CANCELLATIONS = sys.version_info < (3, 13)
-"""Whether a TaskGroup leaves its parent's `cancelling()` raised if a task fails while `__aexit__` waits."""
-
-WAIT_FOR_SWALLOWS_CANCELLATIONS = sys.version_info < (3, 12)
-"""Whether a cancelled `wait_for` returns normally if its result has just arrived."""
-
 _FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
 _SKIPPED = frozenset(["EXTENDED_ARG", "PUSH_NULL"])
 _EMPTY = Context()
@@ -62,7 +55,7 @@ _probe: ContextVar[object] = ContextVar("quorlock probe")
 _AWAITS = {"coroutine": "cr_await", "async_generator": "ag_await", "generator": "gi_yieldfrom"}
 # These have no attribute for the coroutine or generator that they drive.
 _WRAPPERS = {"async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper"}
-# In newer versions, `TaskGroup.__aexit__` only calls `_aexit`.
+# `TaskGroup.__aexit__` only calls `_aexit`.
 _EXITS = {"__aexit__", "_aexit"}
 # The number of a type's `tp_traverse` slot in the stable ABI.
 _TP_TRAVERSE = 71
@@ -75,8 +68,8 @@ def _is_managed_entry(code: CodeType, position: int) -> bool:
     if code in (ExitStack.enter_context.__code__, AsyncExitStack.enter_async_context.__code__):
         return True
     recent = [(each.opname, each.arg) for each in dis.get_instructions(code) if each.offset <= position and each.opname not in _SKIPPED][-3:]
-    # `with` before Python 3.14, `with` since then, and `async with`.
-    return recent[-1][0] == "BEFORE_WITH" or recent[1:] == [("LOAD_SPECIAL", 0), ("CALL", 0)] or recent[0] == ("GET_AWAITABLE", 1)
+    # `with` and `async with`.
+    return recent[1:] == [("LOAD_SPECIAL", 0), ("CALL", 0)] or recent[0] == ("GET_AWAITABLE", 1)
 
 
 is_managed_entry: Callable[[CodeType, int], bool] = functools.lru_cache(maxsize=256)(_is_managed_entry)
@@ -250,11 +243,6 @@ def _coroutines(task: "asyncio.Task[Any]") -> Iterator[Any]:
             return
 
 
-def innermost_name(task: "asyncio.Task[Any]") -> str | None:
-    """Return the qualified name of the coroutine in which the task is suspended."""
-    return next((each.__qualname__ for each in reversed([*_coroutines(task)])), None)
-
-
 def _greenlet_referents(values: list[object]) -> list[object]:
     """Return what the greenlets among `values` refer to, which includes the exception that each handles but not its variables."""
     try:
@@ -316,7 +304,7 @@ def task_in_stack(callbacks: object) -> "asyncio.Task[Any] | None":
     """Return the task that is in the `async with` statement of the AsyncExitStack that has these callbacks."""
     for task in asyncio.all_tasks():
         for coroutine in _coroutines(task):
-            # The statement keeps the stack's `__aexit__`: as a bound method, or since Python 3.14 as the function and its `self`.
+            # The statement keeps the stack's `__aexit__`: as a bound method, or as the function and its `self`.
             for value, following in itertools.pairwise([*gc.get_referents(coroutine), None]):
                 function, stack = (value.__func__, value.__self__) if type(value) is MethodType else (value, following)
                 if function is AsyncExitStack.__aexit__ and getattr(stack, "_exit_callbacks", None) is callbacks:
@@ -335,19 +323,6 @@ def after_next_step(task: "asyncio.Task[Any]", callback: Callable[[object], None
         task.get_loop().call_soon(callback, None)
     else:
         future.add_done_callback(callback)
-
-
-def has_cancelled_parent(group: "asyncio.TaskGroup") -> bool:
-    return bool(getattr(group, "_parent_cancel_requested", False))
-
-
-def exiting_group(task: "asyncio.Task[Any]") -> "asyncio.TaskGroup | None":
-    """Return the task group in whose `__aexit__` the task waits, unless it has already cancelled the task."""
-    for coroutine in _coroutines(task):
-        if getattr(coroutine, "cr_code", None) is asyncio.TaskGroup.__aexit__.__code__:
-            group: asyncio.TaskGroup = coroutine.cr_frame.f_locals["self"]
-            return None if has_cancelled_parent(group) else group
-    return None
 
 
 def reached_by_cancel(task: "asyncio.Task[Any]") -> "list[asyncio.Future[Any]]":

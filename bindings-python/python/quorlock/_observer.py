@@ -2,11 +2,9 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ._quorlock import Call, Lease
-
-T = TypeVar("T")
 
 
 class Observer(Protocol):
@@ -26,7 +24,7 @@ class Observer(Protocol):
 current: Observer | None = None
 
 
-def wait(name: str, call: Call[T]) -> T:
+def wait[T](name: str, call: Call[T]) -> T:
     if (observer := current) is None:
         return call.wait()
     with observer.acquiring(name) as tell:
@@ -34,11 +32,11 @@ def wait(name: str, call: Call[T]) -> T:
         return answer
 
 
-def awaited(name: str, call: Awaitable[T]) -> Awaitable[T]:
+def awaited[T](name: str, call: Awaitable[T]) -> Awaitable[T]:
     return call if current is None else _observed(current, name, call)
 
 
-def end(lease: Lease, call: Call[T]) -> T:
+def end[T](lease: Lease, call: Call[T]) -> T:
     """Wait for a call that may end the lease. If it does, the lease's span has ended by the time this returns."""
     if (observer := current) is None:
         return call.wait()
@@ -46,16 +44,16 @@ def end(lease: Lease, call: Call[T]) -> T:
         return call.wait()
 
 
-def end_awaited(lease: Lease, call: Awaitable[T]) -> Awaitable[T]:
+def end_awaited[T](lease: Lease, call: Awaitable[T]) -> Awaitable[T]:
     return call if current is None else _observed_end(current, lease, call)
 
 
-async def _observed_end(observer: Observer, lease: Lease, call: Awaitable[T]) -> T:
+async def _observed_end[T](observer: Observer, lease: Lease, call: Awaitable[T]) -> T:
     with observer.ending(lease):
         return await call
 
 
-async def _observed(observer: Observer, name: str, call: Awaitable[T]) -> T:
+async def _observed[T](observer: Observer, name: str, call: Awaitable[T]) -> T:
     with observer.acquiring(name) as tell:
         tell(answer := await call)
         return answer

@@ -48,7 +48,7 @@ class PendingLease(Coroutine[Any, Any, AsyncLease]):
 
 
 class _Method:
-    """A proxy that `inspect` and `unittest.mock` take for the async function. Python 3.11 has no `inspect.markcoroutinefunction`."""
+    """A proxy that `inspect` and `unittest.mock` take for the async function."""
 
     __class__: Any = FunctionType
 

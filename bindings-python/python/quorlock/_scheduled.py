@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")
-_J = TypeVar("_J")
 S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 
@@ -231,7 +230,7 @@ def running(run: JobRun) -> Iterator[None]:
         _current.reset(token)
 
 
-def once_per_name(job: Callable[[str], _J]) -> Callable[[str], _J]:
+def once_per_name[J](job: Callable[[str], J]) -> Callable[[str], J]:
     """Keep the jobs of recent names, so that each warns of its schedule only once. `job` rejects a name that is not a string."""
     cached = lru_cache(1024)(job)
     return lambda name: cached(name) if isinstance(name, str) else job(name)

@@ -75,7 +75,7 @@ class Scope:
             task = self._task = owner
             self._cancelling, self._cancellation, self._handled = 0, None, None
         elif task.done():
-            # Each step of a generator may have its own task, as with `wait_for(anext(…))` on Python 3.11.
+            # Each step of a generator may have its own task, as with `create_task(anext(…))`.
             if (driver := _interpreter.driver_of(generator)) is None:
                 task.get_loop().call_later(_cancellation.INTERVAL, self._on_lost)
                 return

@@ -118,7 +118,7 @@ def decorator(name: NameFunction, job: Callable[[str], ScheduledJob]) -> Schedul
     return decorate
 
 
-def _decorate(
+def _decorate[**P, R](
     function: Callable[P, R], job_for: Callable[[tuple[Any, ...], dict[str, Any]], ScheduledJob]
 ) -> ScheduledFunction[P, R]:
     def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:

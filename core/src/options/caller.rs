@@ -23,7 +23,7 @@ impl HolderId {
     }
 }
 
-pub(crate) type HolderIds = smallvec::SmallVec<[HolderId; 1]>;
+pub(crate) type HolderIds = smallvec::SmallVec<HolderId, 1>;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Caller {

@@ -7,7 +7,6 @@
 use crate::backend::vote::Vote;
 use crate::quorum::per_server::PerServer;
 use crate::quorum::votes::{Others, elected, majority};
-use smallvec::smallvec;
 use std::time::Duration;
 
 /// One server's state, from its reply to the acquire or to the raise that followed.
@@ -65,8 +64,8 @@ pub(crate) enum Step {
 impl FenceAgreement {
     pub(crate) fn new(n: usize) -> Self {
         Self {
-            servers: smallvec![State::Pending; n],
-            votes: smallvec![Vote::default(); n],
+            servers: std::iter::repeat_n(State::Pending, n).collect(),
+            votes: std::iter::repeat_n(Vote::default(), n).collect(),
             fence: None,
             fence_limit: u64::MAX,
             min_fence: 0,

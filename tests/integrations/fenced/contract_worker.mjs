@@ -1,6 +1,7 @@
 // The same as contract_worker.py, in Node.js. The last argument is the package that has the SQLite drivers.
 import { readSync, writeSync } from 'node:fs'
 import { createRequire } from 'node:module'
+import { DatabaseSync } from 'node:sqlite'
 import { runInThisContext } from 'node:vm'
 import { Client, QuorlockError } from 'quorlock'
 import { claimFence, fencedTransaction } from 'quorlock/sql'
@@ -41,7 +42,7 @@ const libraries = {
     return { connection, load: () => connection.execute(SELECT), query: (text) => connection.execute(text) }
   },
   'better-sqlite3': () => sqlite(new (createRequire(sqlitePackage)('better-sqlite3'))(sqlitePath)),
-  'node:sqlite': () => sqlite(new (createRequire(sqlitePackage)('@photostructure/sqlite').DatabaseSync)(sqlitePath, { timeout: 5_000 })),
+  'node:sqlite': () => sqlite(new DatabaseSync(sqlitePath, { timeout: 5_000 })),
   Knex() {
     const knex = require('knex')({ client: isMysql ? 'mysql2' : 'pg', connection: url })
     return { knex, load: () => knex('account').first(), query: (text) => knex.raw(text) }

@@ -1,7 +1,7 @@
 // The Node.js cases of test_release_after_claim.py.
 import assert from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
-import { DatabaseSync } from '@photostructure/sqlite'
+import { DatabaseSync } from 'node:sqlite'
 import { Client } from 'quorlock'
 import { claimFence, createFenceTable, fencedTransaction } from 'quorlock/sql'
 

@@ -1,5 +1,6 @@
 // The steps of transparency_worker.mjs, in each library's own terms. Every library converts a wallet's BIGINT `credit` to a BigInt.
 import { createRequire } from 'node:module'
+import { DatabaseSync } from 'node:sqlite'
 import { openPrisma } from './prisma.mjs'
 
 const [, url, , sqlitePackage] = process.argv.slice(2)
@@ -58,7 +59,7 @@ export const libraries = {
     return withSql({ connection: await require('mysql2/promise').createConnection({ uri: url, typeCast: forBinaryRows }) })
   },
   'better-sqlite3': () => sqlite(new (createRequire(sqlitePackage)('better-sqlite3'))(sqlitePath, { timeout: 0 }).defaultSafeIntegers()),
-  'node:sqlite': () => sqlite(new (createRequire(sqlitePackage)('@photostructure/sqlite').DatabaseSync)(sqlitePath, { readBigInts: true })),
+  'node:sqlite': () => sqlite(new DatabaseSync(sqlitePath, { readBigInts: true })),
   Knex: () => ({
     ...withSql({ knex: require('knex')({ client: isMysql ? 'mysql2' : 'pg', connection: settings }) }, (tx, sql) => tx.raw(sql)),
     load: (tx, lock) => (lock ? tx('wallet').forUpdate() : tx('wallet')).first(),

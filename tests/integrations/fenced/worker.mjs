@@ -11,7 +11,7 @@ const [db, run] = await connect()
 
 async function connect() {
   if (url.startsWith('sqlite')) {
-    const db = new (await import('@photostructure/sqlite')).DatabaseSync(url.slice('sqlite:///'.length), { timeout: 5_000 })
+    const db = new (await import('node:sqlite')).DatabaseSync(url.slice('sqlite:///'.length), { timeout: 5_000 })
     return [db, async (sql) => db.prepare(sql).all()]
   }
   if (url.startsWith('mysql')) {

@@ -10,7 +10,8 @@ cc=x86_64-w64-mingw32-gcc
 [ -d "$(rustc --print target-libdir --target $triple)" ] || rustup --quiet target add $triple
 rm -rf "$work"/{bin,packages,project,site}
 mkdir -p "$work"/{bin,link,packages,project}
-tools/conda.sh --platform win-64 "$work/conda" 'python 3.11.*' 'nodejs ==20.20.0' pip
+# These are conda-forge's newest builds for Windows.
+tools/conda.sh --platform win-64 "$work/conda" 'python 3.14.* *_cp314' 'nodejs ==22.22.2' pip
 
 echo "== the libraries, the command and the test programs for Windows"
 # napi's build script insists on linking to libnode.dll, although the addon looks up Node's functions at run time.
@@ -26,7 +27,8 @@ target/tools/bin/maturin build --quiet "${options[@]}" --manifest-path bindings-
 for file in quorlock.dll quorlock.exe testbed-relay.exe windows-holder.exe; do x86_64-w64-mingw32-strip "$built/$file" -o "$work/bin/$file"; done
 x86_64-w64-mingw32-strip "$scenarios" -o "$work/bin/scenarios.exe"
 
-c_flags=(-std=c11 -Wall -Wextra -Werror -Iinclude -static)
+# Debian's MinGW is GCC 12, which knows C23 only by this name.
+c_flags=(-std=c2x -Wall -Wextra -Werror -Iinclude -static)
 $cc "${c_flags[@]}" -D__USE_MINGW_ANSI_STDIO bindings-c/tests/conformance.c "$built/libquorlock.dll.a" -pthread -o "$work/bin/conformance.exe"
 $cc "${c_flags[@]}" -D__USE_MINGW_ANSI_STDIO bindings-c/tests/completion_queue.c "$built/libquorlock.dll.a" -pthread -lws2_32 \
     -o "$work/bin/completion_queue.exe"
@@ -53,9 +55,9 @@ fi
 start_wine
 # shellcheck disable=SC2046
 target/tools/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --target "$work/site" --platform win_amd64 \
-    --python-version 3.11 --only-binary :all: colorama==0.4.6 $(grep -E '^(pytest|pytest-timeout|redis)==' bindings-python/requirements-test.txt)
+    --python-version 3.14 --only-binary :all: colorama==0.4.6 $(grep -E '^(pytest|pytest-timeout|redis)==' bindings-python/requirements-test.txt)
 windows "$work/conda/python.exe" -m pip install --quiet --disable-pip-version-check --no-warn-script-location --no-index --force-reinstall \
-    "Z:$(echo "$work"/packages/*.whl)"
+    --ignore-requires-python "Z:$(echo "$work"/packages/*.whl)"
 echo '{}' >"$work/project/package.json"
 (cd "$work/project" && windows_node ../conda/node_modules/npm/bin/npm-cli.js install --offline --no-audit --no-fund \
     --no-update-notifier --loglevel=error ../packages/npm/*.tgz)

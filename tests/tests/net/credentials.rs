@@ -92,7 +92,8 @@ fn a_provider_that_fails_or_panics_is_retried_and_shows_no_secret() {
         1 => std::panic::resume_unwind(Box::new("s3cret")),
         _ => Ok(Credentials::new("default", "any")),
     });
-    for cause in ["the credentials function failed with std::io", "the credentials function panicked"] {
+    let failed = format!("the credentials function failed with {}", std::any::type_name::<std::io::Error>());
+    for cause in [&*failed, "the credentials function panicked"] {
         eventually(cause, || {
             let error = client.lock("job").try_acquire().unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Unavailable);

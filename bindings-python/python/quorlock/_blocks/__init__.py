@@ -134,7 +134,7 @@ def around(only: FrameType | None = None) -> list[int]:
 async def around_task() -> list[int]:
     """Like `around`, for a task. An eager task runs on the stack of its creator until it first suspends, but is not in its blocks."""
     found = around()
-    if sys.version_info >= (3, 12) and found and found[0] != SOME_BLOCK:
+    if found and found[0] != SOME_BLOCK:
         await asyncio.sleep(0)
         return around()
     return found

@@ -6,7 +6,7 @@ The wait blocks the loop, so that task can never resume and release the lock.
 import logging
 import weakref
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from .. import _observer
 from .._base import BaseLease, HasName
@@ -15,9 +15,8 @@ from .._hosts._lazy_asyncio import asyncio
 from .._quorlock import Call
 from . import around
 
-T = TypeVar("T")
 if TYPE_CHECKING:
-    _Holders: TypeAlias = weakref.WeakKeyDictionary[BaseLease, weakref.ref[asyncio.Task[Any]]]
+    type _Holders = weakref.WeakKeyDictionary[BaseLease, weakref.ref[asyncio.Task[Any]]]
 
 _holders: "weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Holders]" = weakref.WeakKeyDictionary()
 _logger = logging.getLogger("quorlock")
@@ -31,7 +30,7 @@ def note(lease: BaseLease, loop: "asyncio.AbstractEventLoop") -> None:
         _holders.setdefault(loop, weakref.WeakKeyDictionary())[lease] = weakref.ref(task)
 
 
-def wait(lock: HasName, start: Callable[[list[int]], Call[T]]) -> T:
+def wait[T](lock: HasName, start: Callable[[list[int]], Call[T]]) -> T:
     """Run a blocking acquire. `start` takes the blocks that cannot end while the caller waits."""
     blocks = around()
     loop = asyncio._get_running_loop()

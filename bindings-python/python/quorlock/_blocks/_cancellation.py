@@ -1,13 +1,12 @@
 """Cancels a task until it has left the blocks whose leases are lost.
 
-One `Task.cancel` is not enough, because a library can swallow it, as `asyncio.wait_for` does on Python 3.11. A task is cleaning up, and is
-left alone, for as long as it has handled a cancellation without a break since ours. So a handler that began before the loss is not spared,
-and neither is one that begins after the task has gone back to work.
+One `Task.cancel` is not enough, because a library can swallow it. A task is cleaning up, and is left alone, for as long as it has handled a
+cancellation without a break since ours. So a handler that began before the loss is not spared, and neither is one that begins after the
+task has gone back to work.
 
 Code that follows the program's own `except CancelledError` may be either work or clean-up, so it gets a longer grace period.
 """
 
-import functools
 import logging
 import math
 import weakref
@@ -22,8 +21,6 @@ from .._hosts._lazy_asyncio import asyncio
 _MESSAGE = "the quorlock lease was lost"
 # Seconds until a cancellation is first repeated.
 _GRACE = 5.0
-# The same if `wait_for` has swallowed it. With the default TTL and drift, an expired lease's lock stays taken for 0.3 s.
-_WAIT_FOR_GRACE = 0.25
 # Seconds between checks. A busy loop can swallow most cancellations, so they must follow each other quickly.
 INTERVAL = 0.02
 # A task that returns to its work from this many handlers is a retry loop, which only a cancellation in the handler ends.
@@ -97,12 +94,9 @@ class Cancellation:
         # The parts of `task.cancelling()` that are ours, and that were there before.
         self._requests = 0
         self._baseline = cancelling
-        self._group: asyncio.TaskGroup | None = None
         # The tasks to cancel, and when the grace period began for all of them.
         self._targets = {task}
         self._cancelled_at = -math.inf
-        # The tasks that have not seen their latest cancellation, because `wait_for` has swallowed it.
-        self._unaware: set[asyncio.Task[Any]] = set()
         # The tasks that the block waited for when it was cancelled, with their counts of cancellations.
         self._awaited: dict[asyncio.Task[Any], int] = {}
         # The exceptions that were being handled when we cancelled, by id.
@@ -120,7 +114,6 @@ class Cancellation:
         self.blocks.remove(block)
         if self.blocks or asyncio.current_task() is not self._task:
             return False
-        self._discount_failed_group()
         for _ in range(self._requests):
             self._task.uncancel()
         return self._requests > 0 and self._task.cancelling() <= self._baseline
@@ -138,7 +131,7 @@ class Cancellation:
         for task in [*self._targets]:
             if task is not self._task:
                 _children.add(task)
-                if self._is_due(task) and not self._is_cleaning_up(task):
+                if self._is_due() and not self._is_cleaning_up(task):
                     self._cancel(task)
             self._follow(_interpreter.awaited_tasks(task))
         if self._overdue_at is not None and now >= self._overdue_at:
@@ -149,13 +142,13 @@ class Cancellation:
         is_stuck = self._overdue_at is None and now >= self._cancelled_at + _GRACE + _OVERDUE
         self._loop.call_later(_OVERDUE_INTERVAL if is_stuck else INTERVAL, self.check)
 
-    def _is_due(self, task: "asyncio.Task[Any]") -> bool:
-        return self._loop.time() >= self._cancelled_at + (_WAIT_FOR_GRACE if task in self._unaware else _GRACE)
+    def _is_due(self) -> bool:
+        return self._loop.time() >= self._cancelled_at + _GRACE
 
     def cancel_block(self) -> None:
         """Cancel the block's own task if that is due."""
         task, now = self._task, self._loop.time()
-        if task not in self._targets or not self._is_due(task) or not any(block.is_running() for block in self.blocks):
+        if task not in self._targets or not self._is_due() or not any(block.is_running() for block in self.blocks):
             return
         is_first = self._requests == 0
         others = task.cancelling() - self._requests
@@ -177,76 +170,34 @@ class Cancellation:
 
     def _cancel(self, task: "asyncio.Task[Any]") -> None:
         self._earlier.update((id(error), error) for handler, error in self._exceptions(task) if handler is not None)
-        reached = _interpreter.reached_by_cancel(task)
-        self._resumed.difference_update(reached)
-        self._unaware.difference_update(reached)
+        self._resumed.difference_update(_interpreter.reached_by_cancel(task))
         task.cancel(_MESSAGE)
-        self._watch_wait_for(task)
 
-    def _watch_wait_for(self, cancelled: "asyncio.Task[Any]") -> None:
-        """Find out whether `wait_for` swallows the cancellation that is on its way to a task."""
-
-        def after_step(task: "asyncio.Task[Any]", _: object) -> None:
-            # A `wait_for` that is going to raise first waits there for its own task.
-            if _interpreter.innermost_name(task) != "_cancel_and_wait" and not self._cancel_inside_wait_for(task):
-                self._unaware.update((task, cancelled))
-
-        if _interpreter.WAIT_FOR_SWALLOWS_CANCELLATIONS:
-            for task in filter(_interpreter.is_task, _interpreter.reached_by_cancel(cancelled)):
-                is_in_wait_for = _interpreter.innermost_name(task) == "wait_for"
-                if is_in_wait_for and any(map(_interpreter.is_about_to_raise_cancellation, _interpreter.reached_by_cancel(task))):
-                    _interpreter.after_next_step(task, functools.partial(after_step, task))
-
-    def _cancel_inside_wait_for(self, task: "asyncio.Task[Any]") -> bool:
-        """Cancel the call of the task's next `wait_for` before it starts. Calls that never wait would swallow every repetition."""
-        is_due = self._loop.time() >= self._cancelled_at + _WAIT_FOR_GRACE
-        is_working = task in self._resumed and (task is not self._task or any(block.is_running() for block in self.blocks))
-        if not (is_due and is_working and _interpreter.innermost_name(task) == "wait_for") or self._is_cleaning_up(task):
-            return False
-        if is_cancelled := any(call.cancel(_MESSAGE) for call in _interpreter.awaited_tasks(task)):
-            self._resumed.remove(task)
-        return is_cancelled
-
-    def _follow(self, tasks: "Iterable[asyncio.Task[Any]]", is_late: bool = False) -> None:
+    def _follow(self, tasks: "Iterable[asyncio.Task[Any]]") -> None:
         """Add the tasks to which the cancellation was passed on. A task group, for example, cancels its tasks only once."""
         # A task that nobody has cancelled is shielded, or is part of the clean-up.
         new = [task for task in tasks if task not in self._targets and task.cancelling() and not task.done()]
         self._targets.update(new)
         _children.update(new)
         for task in new:
-            self._watch_wait_for(task)
             self._watch(task)
-            # We have missed the step in which the cancellation was swallowed, so `wait_for` may have done it.
-            if is_late and task in self._resumed and _interpreter.WAIT_FOR_SWALLOWS_CANCELLATIONS:
-                self._unaware.add(task)
 
-    def _follow_abandoned(self, is_late: bool = False) -> None:
+    def _follow_abandoned(self) -> None:
         # A child can outlive the block: `gather` raises as soon as one task is cancelled, and a clean-up may cancel without waiting.
-        self._follow((task for task, count in self._awaited.items() if task.cancelling() > count), is_late)
+        self._follow((task for task, count in self._awaited.items() if task.cancelling() > count))
 
-    def _watch(self, task: "asyncio.Task[Any]", *, has_run: bool = False, is_late: bool = False) -> None:
+    def _watch(self, task: "asyncio.Task[Any]", *, has_run: bool = False) -> None:
         """Look at the task after each of its steps, because a timer would miss a short return to work."""
         if task is self._task:
-            self._follow_abandoned(is_late)
+            self._follow_abandoned()
         if task.done() or task not in self._targets or (task is self._task and not self.blocks):
             return
-        if task is self._task and _interpreter.GROUPS_LEAK_CANCELLATIONS:
-            # A task group that fails in the clean-up must not look like a cancellation from outside.
-            self._discount_failed_group()
-            self._group = _interpreter.exiting_group(task)
         # Before its step, the cancellation may still be on its way to the task.
         errors = _history(_interpreter.handled_exceptions(task), self._outer) if has_run else (each for _, each in self._exceptions(task))
         if not any(isinstance(each, asyncio.CancelledError) and id(each) not in self._earlier for each in errors):
             self._resumed.add(task)
-        # If the step is already scheduled, other tasks may run between it and our callback.
-        is_scheduled = (waiter := _interpreter.waiter(task)) is None or (waiter.done() and not waiter.cancelled())
-        _interpreter.after_next_step(task, lambda _: self._watch(task, has_run=True, is_late=is_scheduled))
-        self._follow(_interpreter.awaited_tasks(task), is_late)
-
-    def _discount_failed_group(self) -> None:
-        group, self._group = self._group, None
-        if group is not None and _interpreter.has_cancelled_parent(group):
-            self._baseline += 1
+        _interpreter.after_next_step(task, lambda _: self._watch(task, has_run=True))
+        self._follow(_interpreter.awaited_tasks(task))
 
     def _exceptions(self, task: "asyncio.Task[Any]") -> Iterator[tuple[object, BaseException]]:
         """Yield what the task, and those that its `cancel` would reach, are handling or are about to raise, with the task that handles it."""

@@ -39,7 +39,7 @@ def _with_statements(entries: dict[int, int], code: CodeType, position: int) -> 
     return [number for number in managed if source_range(code, entries[number]) == source_range(code, position)]
 
 
-def _identified(blocks: dict[int, tuple[L, object, Origin]], caller: FrameType | None) -> list[int]:
+def _identified[L: BlockLease](blocks: dict[int, tuple[L, object, Origin]], caller: FrameType | None) -> list[int]:
     """Return the open blocks of the `with` statement or ExitStack for which `caller` exits, oldest first."""
     if caller is not None:
         entries = {number: block.entry for number in around(caller) if number in blocks and (block := blocks[number][0]._block) is not None}
@@ -52,7 +52,7 @@ def _identified(blocks: dict[int, tuple[L, object, Origin]], caller: FrameType |
     return [number for number, each in origins if isinstance(each, weakref.ref) and end is not None and each() is end()]
 
 
-def _candidates(blocks: dict[int, tuple[L, object, Origin]], owner: object) -> dict[int, tuple[L, object, Origin]]:
+def _candidates[L: BlockLease](blocks: dict[int, tuple[L, object, Origin]], owner: object) -> dict[int, tuple[L, object, Origin]]:
     """Return the blocks that an unidentified exit on the thread or task `owner` may end."""
     manual = {number: entry for number, entry in blocks.items() if (block := entry[0]._block) is None or not block.is_managed()}
     if any(entry[1] == owner for entry in manual.values()):

@@ -8,11 +8,9 @@ import functools
 import inspect
 from collections.abc import Callable
 from types import FrameType, FunctionType
-from typing import Any, TypeVar
+from typing import Any
 
 from .. import _quorlock
-
-C = TypeVar("C", bound=type)
 
 
 class _Exit(_quorlock.Exit):
@@ -25,7 +23,7 @@ class _Exit(_quorlock.Exit):
         return getattr(vars(self)["__wrapped__"], name)
 
 
-def signal_safe(cls: C) -> C:
+def signal_safe[C: type](cls: C) -> C:
     """Decorate a class whose own `__exit__` or `__aexit__` never suppresses an exception."""
     for name in vars(cls).keys() & {"__exit__", "__aexit__"}:
         setattr(cls, name, _wrap(vars(cls)[name]))

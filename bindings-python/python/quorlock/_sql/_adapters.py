@@ -7,13 +7,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from inspect import isawaitable, iscoroutine
-from typing import Any, NamedTuple, NoReturn, Protocol, TypeVar, cast
+from typing import Any, NamedTuple, NoReturn, Protocol, cast
 
 from .. import _quorlock
 from .._errors import InvalidArgumentError
 from ._dbapi import LEGACY, _is_autocommitting, _only, _plain_row
-
-_T = TypeVar("_T")
 
 IN_TRANSACTION = "is already in a transaction: commit or roll back first, or use claim_fence to fence that transaction"
 IS_ASYNC = "is async: use `async with fenced_transaction(...)` and the functions that end in _async"
@@ -48,7 +46,7 @@ class Executor(ABC):
     async def run(self, statement: str, parameters: Sequence[str] = ()) -> Result:
         """Execute a statement."""
 
-    async def call(self, work: Coroutine[Any, Any, _T]) -> _T:
+    async def call[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Await a coroutine that uses this adapter."""
         return await work
 
@@ -304,12 +302,12 @@ def error_code(error: BaseException | None, dialect: str) -> str:
     return ""
 
 
-def complete(work: Coroutine[Any, Any, _T]) -> _T:
+def complete[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that never suspends."""
     try:
         work.send(None)
     except StopIteration as done:
-        return cast(_T, done.value)
+        return cast(T, done.value)
     raise AssertionError("a blocking adapter has suspended")
 
 

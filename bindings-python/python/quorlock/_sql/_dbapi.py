@@ -18,7 +18,7 @@ IN_ERROR = 3
 """What libpq calls a transaction in which a statement has failed."""
 
 LEGACY = -1
-"""`autocommit` of a connection of sqlite3, from Python 3.12 on, if its `isolation_level` counts."""
+"""`autocommit` of a connection of sqlite3, if its `isolation_level` counts."""
 
 
 def _driver(cursor: Any) -> tuple[str | None, str | None]:

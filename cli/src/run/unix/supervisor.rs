@@ -165,7 +165,7 @@ impl<'a> Supervisor<'a> {
             self.instruct(Instruction::Forward(Received { signal, by_group, terminating }));
             if terminating {
                 progress.received.push(signal);
-                progress.interrupted_by = Some(signal).filter(|_| progress.draining);
+                progress.interrupted_by = progress.draining.then_some(signal);
             } else if signal == SIGTSTP {
                 progress.suspend_requested = !ignored;
             } else if signal == SIGCONT {

@@ -30,7 +30,7 @@ pub(super) use streams::{Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server
 pub(super) type DbResult<T> = Result<T, crate::error::backend::BackendError>;
 
 /// The future of an `async fn` in a trait, which must be `Send`.
-pub(super) trait DbFuture<T>: Future<Output = DbResult<T>> + Send {}
+pub(crate) trait DbFuture<T>: Future<Output = DbResult<T>> + Send {}
 impl<T, F: Future<Output = DbResult<T>> + Send> DbFuture<T> for F {}
 
 /// Replaces an error that the server returned, such as a missing permission, with the default value. A broken connection stays an error.

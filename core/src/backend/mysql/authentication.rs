@@ -3,10 +3,12 @@
 use super::errors::MAYBE_UNKNOWN_USER;
 use super::rsa;
 use super::wire::{Error, Wire, malformed};
+use ed25519_dalek::{Signer, SigningKey};
+use mysql_common::auth::plugins::caching_sha2_password::scramble_sha256;
+use mysql_common::auth::plugins::client_ed25519::ClientEd25519;
+use mysql_common::auth::plugins::mysql_native_password::scramble_native;
+use mysql_common::auth::plugins::{ChallengeResponsePlugin, Context};
 use mysql_common::packets::parse_parsec_salt;
-use mysql_common::scramble::{
-    create_response_for_ed25519, create_response_for_parsec, scramble_native, scramble_sha256,
-};
 
 /// A login takes a few packets for each plugin of the account.
 const MAX_PACKETS: usize = 32;
@@ -70,7 +72,10 @@ impl Authentication<'_> {
                     "{cause}: {MAYBE_UNKNOWN_USER}; if it does, write sslmode=require"
                 )));
             }
-            Plugin::Ed25519 => create_response_for_ed25519(self.password, self.nonce::<32>()?).into(),
+            Plugin::Ed25519 => {
+                let response = ClientEd25519::default().run(self, self.nonce::<32>()?).map_err(|_| malformed())?;
+                response.data().unwrap_or_default().into()
+            }
             // An empty packet asks for the salt.
             Plugin::Parsec => Vec::new(),
         })
@@ -117,12 +122,39 @@ impl Authentication<'_> {
     }
 
     fn sign_with_salt(&self, packet: &[u8]) -> Result<Vec<u8>, Error> {
-        let (iterations, salt) = parse_parsec_salt(packet).ok_or_else(malformed)?;
+        let [_algorithm, factor, salt @ ..] = parse_parsec_salt(packet).ok_or_else(malformed)?;
+        let iterations = 1024 << factor;
         if iterations > MAX_PARSEC_ITERATIONS {
             let cause = format!("the parsec password has {iterations} iterations: use at most {MAX_PARSEC_ITERATIONS}");
             return Err(Error::Refused(cause));
         }
-        Ok(create_response_for_parsec(self.password, self.nonce()?, iterations, salt).into())
+        let key = pbkdf2::pbkdf2_hmac_array::<sha2::Sha512, 32>(self.password, salt, iterations);
+        let mut own_nonce = [0; 32];
+        getrandom::fill(&mut own_nonce).map_err(|cause| Error::Refused(format!("no random numbers: {cause}")))?;
+        let signature = SigningKey::from_bytes(&key).sign(&[*self.nonce::<32>()?, own_nonce].concat());
+        Ok([&own_nonce[..], &signature.to_bytes()].concat())
+    }
+}
+
+impl Context for &Authentication<'_> {
+    fn pass(&self) -> &[u8] {
+        self.password
+    }
+
+    fn is_ipc_transport(&self) -> bool {
+        self.is_socket
+    }
+
+    fn is_tls_transport(&self) -> bool {
+        self.uses_tls
+    }
+
+    fn scramble(&self) -> &[u8] {
+        &self.nonce
+    }
+
+    fn server_key_pem(&self) -> Option<&[u8]> {
+        None
     }
 }
 
@@ -138,4 +170,31 @@ fn unsupported(plugin: &[u8]) -> Error {
 pub(super) fn split_at_nul(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut parts = bytes.splitn(2, |byte| *byte == 0);
     parts.next().zip(parts.next())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ed25519_dalek::{Signature, Verifier};
+
+    #[test]
+    fn a_parsec_response_signs_both_nonces_with_the_derived_key() {
+        // PBKDF2-HMAC-SHA512 of "secret" with 18 bytes of 7 and 16,384 iterations, from Python's hashlib.
+        const KEY: [u8; 32] = [
+            164, 91, 220, 45, 48, 28, 14, 180, 151, 85, 89, 214, 224, 6, 160, 146, 187, 139, 169, 204, 172, 27, 7, 146,
+            77, 103, 232, 157, 12, 73, 229, 134,
+        ];
+        let login = Authentication {
+            password: b"secret",
+            plugin: Plugin::Parsec,
+            nonce: vec![9; 32],
+            uses_tls: false,
+            requires_tls: false,
+            is_socket: false,
+        };
+        let Ok(response) = login.sign_with_salt(&[b"P\x04", &[7; 18][..]].concat()) else { panic!("refused") };
+        let (own_nonce, signature) = response.split_at(32);
+        let signature = Signature::from_slice(signature).unwrap();
+        SigningKey::from_bytes(&KEY).verifying_key().verify(&[&[9; 32], own_nonce].concat(), &signature).unwrap();
+    }
 }

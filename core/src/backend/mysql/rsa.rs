@@ -20,7 +20,7 @@ pub(super) fn encrypt(password: &[u8], pem: &[u8]) -> Result<Vec<u8>, &'static s
     if password.len() + PADDING_BYTES > key.num_octets() {
         return Err("the password is too long for the server's RSA key: connect with TLS");
     }
-    Ok(key.encrypt_block(password, Pkcs1OaepPadding::new(GetRandom)))
+    key.encrypt_block(password, Pkcs1OaepPadding::new(GetRandom)).map_err(|_| "the password cannot be encrypted")
 }
 
 /// Accepts both `PUBLIC KEY` and `RSA PUBLIC KEY`.

@@ -24,7 +24,7 @@ impl Reply {
     fn at(&self, index: usize) -> Option<&Value> {
         match &self.value {
             Value::Array(items) => items.get(index),
-            single => Some(single).filter(|_| index == 0),
+            single => (index == 0).then_some(single),
         }
     }
 

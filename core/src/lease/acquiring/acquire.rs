@@ -252,6 +252,7 @@ impl AcquireState<'_> {
     }
 
     /// Runs one round, which is cancelled when the wait expires.
+    #[expect(clippy::result_large_err, reason = "a busy lock is common, and a box would cost it an allocation")]
     async fn round(&mut self) -> Result<Lease, FailedRound> {
         self.count_attempt();
         let if_busy = if self.polling { IfBusy::Poll } else { IfBusy::Return };

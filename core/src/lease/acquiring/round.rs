@@ -19,7 +19,6 @@ use crate::quorum::fence_agreement::{FenceAgreement, Step};
 use crate::quorum::{in_flight::InFlight, per_server::PerServer, retry::timeout_at, votes};
 use crate::runtime::{clock::Moment, events};
 use crate::{error::backend::BackendError, options::LockSettings};
-use smallvec::smallvec;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -98,7 +97,7 @@ impl Round {
             token,
             started,
             agreement: FenceAgreement::new(n),
-            results: smallvec![None; n],
+            results: std::iter::repeat_n(None, n).collect(),
             rivals: Rivals::new(n),
             server_time_us: 0,
             acquires,
@@ -108,6 +107,7 @@ impl Round {
     }
 
     /// Handles replies until the outcome is decided, or until `wait_deadline`.
+    #[expect(clippy::result_large_err, reason = "a busy lock is common, and a box would cost it an allocation")]
     pub(super) async fn run(mut self, wait_deadline: Option<Instant>) -> Result<Granted, FailedRound> {
         let validity = votes::validity(self.ttl, self.client.settings.drift);
         let reason = loop {

@@ -6,7 +6,6 @@ use crate::lease::holding::HeldLock;
 use crate::options::{LockSettings, Wait};
 use crate::quorum::per_server::PerServer;
 use crate::runtime::{clock::Moment, events};
-use smallvec::smallvec;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -74,7 +73,7 @@ impl<'a> AcquireState<'a> {
             // All servers of a quorum must order waiters alike, so the client picks the ticket. A single server assigns it.
             ticket: if client.backends.len() == 1 { 0 } else { client.clock.wall_us() as i64 },
             attempts: 0,
-            causes: smallvec![None; client.backends.len()],
+            causes: std::iter::repeat_n(None, client.backends.len()).collect(),
             outcome_unknown: false,
             last_failure: AttemptFailure::NoQuorum,
             saw_holder: client.backends.len() == 1,

@@ -48,7 +48,7 @@ impl Lease {
 
     /// Returns each lock, and whether its release is due. All of them stop being held before any reply can report a loss.
     pub(super) fn end_work(&self) -> impl Iterator<Item = (&Arc<HeldLock>, bool)> {
-        let due: SmallVec<[bool; 8]> = self.locks().map(|lock| lock.must_release_after(Event::Release)).collect();
+        let due: SmallVec<bool, 8> = self.locks().map(|lock| lock.must_release_after(Event::Release)).collect();
         self.locks().zip(due)
     }
 

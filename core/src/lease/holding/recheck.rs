@@ -21,7 +21,7 @@ impl RecheckSignal {
     /// Reports that a request sent at `sent` found a lease's lock missing.
     pub(in crate::lease) fn lock_missing(&self, sent: Moment) {
         let if_due = |last: u64| (sent.since(Moment(last)) > MIN_INTERVAL).then_some(sent.0);
-        if self.requested_at.fetch_update(Ordering::AcqRel, Ordering::Acquire, if_due).is_ok() {
+        if self.requested_at.try_update(Ordering::AcqRel, Ordering::Acquire, if_due).is_ok() {
             self.requested.notify_waiters();
         }
     }

@@ -1,11 +1,10 @@
 //! Updates an order in a fenced transaction on PostgreSQL, with sqlx. The table `orders` needs no fence column.
-//! It uses sqlx 0.8. With 0.9, wrap the statements from `quorlock::sql` in `sqlx::AssertSqlSafe`.
 //!
 //!     DATABASE_URL=postgresql://localhost/shop fenced_transaction 42 paid [seconds of work before the transaction]
 
 use quorlock::sql::{self, Claim, ClaimOptions, Dialect};
 use quorlock::{Client, ErrorKind, Lease};
-use sqlx::{PgPool, PgTransaction};
+use sqlx::{AssertSqlSafe, PgPool, PgTransaction};
 use std::error::Error;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let work = args.next().map_or(Ok(0.0), |text| text.parse())?;
 
     let db = PgPool::connect(&std::env::var("DATABASE_URL")?).await?;
-    sqlx::raw_sql(&sql::create_table_statement(Dialect::PostgreSql)).execute(&db).await?;
+    sqlx::raw_sql(AssertSqlSafe(sql::create_table_statement(Dialect::PostgreSql))).execute(&db).await?;
 
     let urls = std::env::var("REDIS_URLS").unwrap_or_else(|_| "redis://localhost".into());
     let client = Client::new(urls.split(',').collect::<Vec<_>>())?;
@@ -49,7 +48,8 @@ async fn begin_fenced(db: &PgPool, lease: &Lease) -> Result<PgTransaction<'stati
         let mut claim = Claim::new(lease, Dialect::PostgreSql, options)?;
         let mut transaction = db.begin().await?;
         while let Some(statement) = claim.statement() {
-            let result = sqlx::query_scalar(statement).persistent(false).fetch_all(&mut *transaction).await;
+            let result =
+                sqlx::query_scalar(AssertSqlSafe(statement)).persistent(false).fetch_all(&mut *transaction).await;
             match result {
                 Ok(values) => claim.succeeded(&values),
                 Err(sqlx::Error::Database(error)) => {

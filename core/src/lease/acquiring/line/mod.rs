@@ -28,7 +28,7 @@ const SHORT_LINE: usize = 16;
 
 /// The lines of one client, by key. A semaphore has one for each limit, because a caller may overtake those with a smaller limit.
 #[derive(Default)]
-pub(crate) struct Lines(Mutex<BTreeMap<String, SmallVec<[Counted; 1]>>>);
+pub(crate) struct Lines(Mutex<BTreeMap<String, SmallVec<Counted, 1>>>);
 
 struct Counted {
     line: Arc<Line>,
@@ -224,7 +224,7 @@ impl Drop for Member<'_> {
         self.end_first_attempt();
         let mut lines = self.lines.0.locked();
         let Some(of_key) = lines.get_mut(&self.keys.lock) else { return };
-        of_key.retain(|counted| {
+        of_key.retain_mut(|counted| {
             counted.callers -= usize::from(Arc::ptr_eq(&counted.line, &self.place.line));
             counted.callers > 0
         });

@@ -7,7 +7,6 @@ use crate::backend::reply::{Busy, Upkeep};
 use crate::error::backend::BackendError;
 use crate::quorum::per_server::PerServer;
 use crate::runtime::clock::Moment;
-use smallvec::smallvec;
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::{sync::Notify, time::Instant};
 
@@ -85,7 +84,8 @@ impl LineState {
     pub(super) fn add(&mut self, arrival: Arrival, servers: usize) -> Arc<Notify> {
         let waker = Arc::new(Notify::new());
         self.servers.resize_with(servers, ServerView::default);
-        self.callers.insert(arrival, Caller { waker: waker.clone(), positions: smallvec![None; servers] });
+        self.callers
+            .insert(arrival, Caller { waker: waker.clone(), positions: std::iter::repeat_n(None, servers).collect() });
         waker
     }
 

@@ -1,8 +1,5 @@
 package quorlock;
 
-import java.lang.invoke.MethodHandle;
-import java.lang.invoke.MethodHandles;
-import java.lang.invoke.MethodType;
 import java.lang.ref.Reference;
 import java.util.List;
 import java.util.Optional;
@@ -18,7 +15,6 @@ import org.jspecify.annotations.Nullable;
 /** One operation that needs a server. Run it once, by {@link #await} or {@link #start}. */
 final class Call<T extends @Nullable Object> {
     private static final AtomicLong LAST_ID = new AtomicLong();
-    private static final @Nullable MethodHandle IS_VIRTUAL = findIsVirtual();
 
     private final Long id = LAST_ID.incrementAndGet();
     private final String operation;
@@ -148,12 +144,12 @@ final class Call<T extends @Nullable Object> {
                 Reference.reachabilityFence(arguments);
             }
         };
-        Long thread = caller == null ? null : Threads.id(caller);
+        Long thread = caller == null ? null : caller.threadId();
         Object received = null;
         try {
             Dispatcher.expect(id, keepingArguments);
             // In native code, a virtual thread would block its carrier.
-            if (caller != null && !isVirtual(caller)) {
+            if (caller != null && !caller.isVirtual()) {
                 received = Native.run(id, thread, blocks, operation, arguments);
             } else {
                 Native.start(id, thread, blocks, operation, arguments);
@@ -165,23 +161,6 @@ final class Call<T extends @Nullable Object> {
         if (received != null) {
             result = received;
             Dispatcher.forget(id);
-        }
-    }
-
-    private static boolean isVirtual(Thread thread) {
-        try {
-            return IS_VIRTUAL != null && (boolean) IS_VIRTUAL.invokeExact(thread);
-        } catch (Throwable noMemory) {
-            // The path for virtual threads is right for every thread.
-            return true;
-        }
-    }
-
-    private static @Nullable MethodHandle findIsVirtual() {
-        try {
-            return MethodHandles.publicLookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));
-        } catch (ReflectiveOperationException beforeJava21) {
-            return null;
         }
     }
 

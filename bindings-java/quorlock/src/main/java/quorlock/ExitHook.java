@@ -35,7 +35,7 @@ final class ExitHook extends Thread {
     }
 
     static void addLease(long lease, Thread owner) {
-        OWNERS.put(lease, new Owner(Threads.id(owner), new WeakReference<>(owner)));
+        OWNERS.put(lease, new Owner(owner.threadId(), new WeakReference<>(owner)));
     }
 
     static void removeLease(long lease) {
@@ -77,7 +77,7 @@ final class ExitHook extends Thread {
     @Override
     @SuppressWarnings("UnsynchronizedOverridesSynchronized")
     public void start() {
-        exitingThread = Threads.id(Thread.currentThread());
+        exitingThread = Thread.currentThread().threadId();
         super.start();
     }
 

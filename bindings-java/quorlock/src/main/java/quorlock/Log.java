@@ -42,7 +42,7 @@ final class Log {
             CountDownLatch written = new CountDownLatch(1);
             try {
                 WRITER.execute(written::countDown);
-                boolean unused = written.await(1, TimeUnit.SECONDS);
+                var _ = written.await(1, TimeUnit.SECONDS);
             } catch (InterruptedException interrupted) {
                 Thread.currentThread().interrupt();
             }

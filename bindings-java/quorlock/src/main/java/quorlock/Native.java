@@ -76,6 +76,7 @@ final class Native {
         return exchange(operation, arguments);
     }
 
+    @SuppressWarnings("ReferenceEquality")
     private static @Nullable Object exchange(String operation, @Nullable Object... arguments) {
         try {
             byte[] request = Wire.encode(new Object[] {operation, arguments});

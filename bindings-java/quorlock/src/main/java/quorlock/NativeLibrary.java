@@ -41,6 +41,7 @@ final class NativeLibrary {
     }
 
     /** The JVM binds a file to one class loader, so any further one needs a copy. */
+    @SuppressWarnings("restricted")
     private static void loadFile(Path path) {
         try {
             System.load(path.toString());
@@ -56,6 +57,7 @@ final class NativeLibrary {
     }
 
     /** Only this user can write to the directory, so nobody can replace the file before it is loaded. */
+    @SuppressWarnings("restricted")
     private static void loadCopy(InputStream library) throws IOException {
         Path directory = Files.createTempDirectory("quorlock").toAbsolutePath();
         Path copy = directory.resolve(FILE_NAME);

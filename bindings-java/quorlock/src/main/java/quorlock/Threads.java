@@ -23,10 +23,4 @@ final class Threads {
     static void pause() {
         LockSupport.parkNanos(1_000_000);
     }
-
-    /** Returns the number by which the core knows a thread. */
-    @SuppressWarnings("deprecation") // Thread.threadId needs Java 19.
-    static long id(Thread thread) {
-        return thread.getId();
-    }
 }

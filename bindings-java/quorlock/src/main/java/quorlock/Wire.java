@@ -48,6 +48,7 @@ final class Wire {
         return count;
     }
 
+    @SuppressWarnings("IfChainToSwitch") // A switch on types generates a class at its first use, which delays the first lock.
     private void write(@Nullable Object value) {
         if (value == null) {
             reserve(0).put(NULL);

@@ -1,6 +1,7 @@
 package programs;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.util.ArrayList;
@@ -168,7 +169,7 @@ abstract class EarlierReads extends Programs {
         });
         works("the method compares with the request's user", () -> {
             Customer user = user();
-            locked(() -> assertEquals(true, user() == user));
+            locked(() -> assertSame(user, user()));
         });
         works("two calls for two products", () -> {
             done(() -> sell(2));

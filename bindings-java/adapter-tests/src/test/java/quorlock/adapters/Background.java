@@ -1,15 +1,11 @@
 package quorlock.adapters;
 
 import java.util.concurrent.Callable;
-import java.util.concurrent.Executors;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.ThreadFactory;
 
-/** Runs a function on a new thread, which is a virtual one on Java 21 and later. */
+/** Runs a function on a new virtual thread. */
 final class Background<T> extends FutureTask<T> {
-    private static final ThreadFactory THREADS = threadFactory();
-
-    private final Thread thread = THREADS.newThread(this);
+    private final Thread thread = Thread.ofVirtual().unstarted(this);
 
     interface Action {
         void run() throws Exception;
@@ -34,17 +30,5 @@ final class Background<T> extends FutureTask<T> {
 
     void interrupt() {
         thread.interrupt();
-    }
-
-    private static ThreadFactory threadFactory() {
-        if (Runtime.version().feature() < 21) {
-            return Executors.defaultThreadFactory();
-        }
-        try {
-            Object builder = Thread.class.getMethod("ofVirtual").invoke(null);
-            return (ThreadFactory) Class.forName("java.lang.Thread$Builder").getMethod("factory").invoke(builder);
-        } catch (ReflectiveOperationException error) {
-            throw new LinkageError("cannot create virtual threads", error);
-        }
     }
 }

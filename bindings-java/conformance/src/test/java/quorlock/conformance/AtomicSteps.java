@@ -21,48 +21,48 @@ final class AtomicSteps implements Step.Handler {
         Api api = step.api();
         String key = arguments.next();
         Duration ttl = arguments.duration("ttl").orElse(null);
-        switch (step.verb()) {
+        return switch (step.verb()) {
             case "cas" -> {
                 byte[] expected = Values.bytesOrAbsent(arguments.next());
                 byte[] value = Values.bytesOrAbsent(arguments.next());
-                return api.call(
+                yield api.call(
                         () -> atomic.compareAndSet(key, expected, value, ttl), () -> atomic.compareAndSetAsync(key, expected, value, ttl));
             }
             case "transfer" -> {
                 String to = arguments.next();
                 long amount = Long.parseLong(arguments.next());
-                return api.call(() -> atomic.transfer(key, to, amount), () -> atomic.transferAsync(key, to, amount))
+                yield api.call(() -> atomic.transfer(key, to, amount), () -> atomic.transferAsync(key, to, amount))
                         .map(balances -> balances.from() + "," + balances.to()).orElse("none");
             }
             case "eval" -> {
                 List<String> keys = Words.commaSeparated(key);
                 String script = arguments.next();
                 Object[] args = Values.all(arguments.rest());
-                return Values.show(api.call(() -> atomic.eval(keys, script, args), () -> atomic.evalAsync(keys, script, args)));
+                yield Values.show(api.call(() -> atomic.eval(keys, script, args), () -> atomic.evalAsync(keys, script, args)));
             }
             case "fenced_get" -> {
                 long fence = Long.parseLong(arguments.next());
-                return api.call(() -> atomic.fencedGet(key, fence), () -> atomic.fencedGetAsync(key, fence)).map(Values::show).orElse("none");
+                yield api.call(() -> atomic.fencedGet(key, fence), () -> atomic.fencedGetAsync(key, fence)).map(Values::show).orElse("none");
             }
             case "fenced_set" -> {
                 byte[] value = Values.bytes(arguments.next());
                 long fence = Long.parseLong(arguments.next());
-                return api.run(() -> atomic.fencedSet(key, value, fence, ttl), () -> atomic.fencedSetAsync(key, value, fence, ttl));
+                yield api.run(() -> atomic.fencedSet(key, value, fence, ttl), () -> atomic.fencedSetAsync(key, value, fence, ttl));
             }
             case "fenced_update" -> {
                 List<String> keys = Words.commaSeparated(key);
                 long fence = Long.parseLong(arguments.next());
                 String script = arguments.next();
                 Object[] args = Values.all(arguments.rest());
-                return Values.show(api.call(
+                yield Values.show(api.call(
                         () -> atomic.fencedUpdate(keys, fence, script, args), () -> atomic.fencedUpdateAsync(keys, fence, script, args)));
             }
             default -> {
                 long n = Long.parseLong(arguments.next());
                 OptionalLong value = step.verb().equals("decrement") ? decrement(step, key, n, ttl) : increment(step, key, n, ttl);
-                return value.isPresent() ? value.getAsLong() : "none";
+                yield value.isPresent() ? value.getAsLong() : "none";
             }
-        }
+        };
     }
 
     private static OptionalLong decrement(Step step, String key, long n, Duration ttl) {

@@ -10,7 +10,6 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
-import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
@@ -108,7 +107,7 @@ class OperationsTest {
     }
 
     private String deployOnVirtualThreads(String option) throws Exception {
-        String java = Objects.requireNonNull(System.getProperty("quorlock.newJava"), "set quorlock.newJava to a java command of 21 or later");
+        String java = ProcessHandle.current().info().command().orElseThrow();
         Process worker = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"), Worker.class.getName(),
                 "--spring.threads.virtual.enabled=true", "--spring.main.keep-alive=true", "--spring.main.web-application-type=none",
                 "--" + Instance.WITHOUT_DATABASE, "--quorlock.url=" + url, option).redirectErrorStream(true).start();

@@ -10,6 +10,8 @@ public final class Jdbc {
     public static String url(String driver, String testbedUrl) {
         URI url = URI.create(testbedUrl);
         String[] login = url.getUserInfo().split(":", 2);
-        return "jdbc:%s://%s:%d%s?user=%s&password=%s".formatted(driver, url.getHost(), url.getPort(), url.getPath(), login[0], login[1]);
+        // MariaDB's driver requires TLS by default, and the test server has none.
+        String tls = driver.equals("mariadb") ? "&sslMode=disable" : "";
+        return "jdbc:%s://%s:%d%s?user=%s&password=%s%s".formatted(driver, url.getHost(), url.getPort(), url.getPath(), login[0], login[1], tls);
     }
 }

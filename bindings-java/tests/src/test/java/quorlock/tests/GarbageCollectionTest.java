@@ -64,7 +64,7 @@ class GarbageCollectionTest extends ServerTest {
 
     @Test
     void theLeaseOfARunningFunctionIsNotCollected() {
-        client.lock("job").run(unused -> {
+        client.lock("job").run(_ -> {
             WeakReference<Object> witness = new WeakReference<>(new Object());
             collectUntil("a collection has run", () -> witness.refersTo(null));
         });

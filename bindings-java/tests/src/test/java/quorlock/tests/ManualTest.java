@@ -79,7 +79,7 @@ class ManualTest extends ServerTest {
                   <groupId>shop</groupId>
                   <artifactId>orders</artifactId>
                   <version>1</version>
-                  <properties><maven.compiler.release>17</maven.compiler.release></properties>
+                  <properties><maven.compiler.release>25</maven.compiler.release></properties>
                   <dependencies>%s</dependencies>
                 </project>
                 """.formatted(dependency));

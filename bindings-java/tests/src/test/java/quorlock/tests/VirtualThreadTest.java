@@ -11,7 +11,6 @@ import java.net.Socket;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Objects;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
@@ -25,7 +24,6 @@ import quorlock.LockLostException;
 
 @Tag("slow")
 class VirtualThreadTest extends ServerTest {
-    /** Runs on Java 21 or later, which this module does not compile for. */
     static final class Program {
         private static int counter;
         private static long lastFence;
@@ -33,7 +31,7 @@ class VirtualThreadTest extends ServerTest {
         private Program() {}
 
         public static void main(String[] args) throws Exception {
-            ExecutorService threads = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            ExecutorService threads = Executors.newVirtualThreadPerTaskExecutor();
             Client client = Client.create(args[0]);
             Lock lock = client.lock("job");
             List<Future<?>> results = new ArrayList<>();
@@ -81,9 +79,8 @@ class VirtualThreadTest extends ServerTest {
     @Test
     @Timeout(900)
     void tenThousandVirtualThreadsShareOneLockOnOneCarrier() throws Exception {
-        String java = Objects.requireNonNull(System.getProperty("quorlock.newJava"), "set quorlock.newJava to a java command of 21 or later");
         String classPath = Jvm.JAR + File.pathSeparator + Jvm.locationOf(Program.class);
-        try (Jvm jvm = new Jvm(java, List.of("-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1",
+        try (Jvm jvm = new Jvm(Jvm.JAVA, List.of("-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1",
                 "-cp", classPath, Program.class.getName(), url))) {
             assertEquals("10000", jvm.awaitLine("counter "));
             assertEquals("MAX_HOLD SocketException", jvm.awaitLine("reading "));
