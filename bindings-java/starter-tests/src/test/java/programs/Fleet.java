@@ -4,6 +4,7 @@ import jakarta.persistence.AttributeConverter;
 import jakarta.persistence.Cacheable;
 import jakarta.persistence.CascadeType;
 import jakarta.persistence.CollectionTable;
+import jakarta.persistence.Column;
 import jakarta.persistence.Convert;
 import jakarta.persistence.ElementCollection;
 import jakarta.persistence.Embeddable;
@@ -21,7 +22,9 @@ import jakarta.persistence.OneToMany;
 import jakarta.persistence.OneToOne;
 import jakarta.persistence.OrderColumn;
 import jakarta.persistence.PostLoad;
+import jakarta.persistence.Transient;
 import java.io.Serializable;
+import java.math.BigDecimal;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -188,6 +191,22 @@ final class Fleet {
         @PostLoad
         void decrypt() {
             code = new StringBuilder(code).reverse().toString();
+        }
+    }
+
+    @Entity(name = "fare")
+    static class Fare {
+        @Id Long id;
+        int trips;
+        int zone;
+        String state;
+        @Column(precision = 8, scale = 2) BigDecimal amount;
+        @Column(columnDefinition = "char(4)") String line;
+        @Transient String loadedState;
+
+        @PostLoad
+        void remember() {
+            loadedState = state;
         }
     }
 }

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import jakarta.persistence.EntityManagerFactory;
+import java.math.BigDecimal;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
@@ -27,6 +28,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 import programs.Fleet.Contract;
 import programs.Fleet.Depot;
 import programs.Fleet.Driver;
+import programs.Fleet.Fare;
 import programs.Fleet.Gate;
 import programs.Fleet.Leg;
 import programs.Fleet.LegKey;
@@ -54,7 +56,7 @@ abstract class UnusualMappings extends Programs {
     void fill() {
         meanwhile("UPDATE tariff SET successor_id = NULL");
         meanwhile(Stream.of("depot_refill", "depot_stops", "depot_doors", "depot_shifts", "depot_slots", "ramp", "depot", "leg", "ticket", "truck", "vehicle",
-                "permit", "person", "trailer", "contract", "tariff", "summary", "secret", "meter_tags", "meter")
+                "permit", "person", "trailer", "contract", "tariff", "summary", "secret", "fare", "meter_tags", "meter")
                 .map(table -> "DELETE FROM " + table).toArray(String[]::new));
         meanwhile("INSERT INTO vehicle (id, trips) VALUES (1, 0), (2, 0)", "INSERT INTO truck (id, cargo) VALUES (1, 0)",
                 "INSERT INTO person (dtype, id, name, hours) VALUES ('driver', 1, 'Ada', 0), ('person', 2, 'Bo', NULL)",
@@ -273,6 +275,36 @@ abstract class UnusualMappings extends Programs {
             meanwhile("UPDATE secret SET trips = 1");
             assertConflict("Secret.trips has changed");
         });
+    }
+
+    @Test
+    void aCallbackThatRemembersAColumnDoesNotSeeAnUnflushedChange() {
+        meanwhile("INSERT INTO fare (id, trips, zone, state) VALUES (1, 0, 0, 'new')");
+        request(() -> {
+            Fare fare = entities.find(Fare.class, 1L);
+            fare.zone = 2;
+            meanwhile("UPDATE fare SET trips = 1");
+            locked(() -> assertEquals(List.of(1, 2), List.of(fare.trips, fare.zone)));
+            fare.state = "paid";
+            meanwhile("UPDATE fare SET trips = 2");
+            assertConflict("@PostLoad");
+            assertEquals("new", fare.loadedState);
+        });
+    }
+
+    @Test
+    void aValueThatTheDatabaseHasRoundedOrPaddedIsNoConflict() {
+        meanwhile("INSERT INTO fare (id, trips, zone, state) VALUES (1, 0, 0, 'new')");
+        atReadCommitted(() -> {
+            Fare fare = entities.find(Fare.class, 1L);
+            fare.amount = new BigDecimal("1.005");
+            fare.line = "a";
+            entities.flush();
+            fare.amount = new BigDecimal("2.50");
+            fare.line = "b";
+            locked(() -> fare.trips++);
+        });
+        assertEquals(251, number("SELECT amount * 100 + trips FROM fare WHERE line = 'b'"));
     }
 
     @Test

@@ -20,7 +20,10 @@ public class Checkout {
         return coupons.existsById(code) && coupons.redeem(code);
     }
 
-    /** The version may change while this waits for the lock. The rollback forgets the entity, so the retry must not load it early again. */
+    /**
+     * The version may change while this waits for the lock, so the retry must not load the entity early again. The rollback detaches every
+     * entity of the request, and later changes to those are not saved.
+     */
     @PostMapping("/redeem-after-lookup")
     boolean redeemAfterLookup(@RequestParam String code) {
         try {

@@ -1,6 +1,8 @@
 package quorlock.spring.boot;
 
 import jakarta.persistence.EntityManager;
+import java.math.BigDecimal;
+import java.math.RoundingMode;
 import java.time.temporal.Temporal;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -21,10 +23,6 @@ import org.hibernate.engine.spi.EntityEntry;
 import org.hibernate.engine.spi.SelfDirtinessTracker;
 import org.hibernate.engine.spi.SessionImplementor;
 import org.hibernate.engine.spi.Status;
-import org.hibernate.event.spi.EventSource;
-import org.hibernate.event.spi.EventType;
-import org.hibernate.event.spi.PostLoadEvent;
-import org.hibernate.event.spi.PostLoadEventListener;
 import org.hibernate.persister.collection.CollectionPersister;
 import org.hibernate.persister.entity.EntityPersister;
 import org.hibernate.type.CollectionType;
@@ -77,6 +75,7 @@ final class EntityUpdate {
     }
 
     /** Throws on a conflict. Otherwise it returns the update, and has changed nothing yet. */
+    @SuppressWarnings("ReferenceEquality") // UNFETCHED is a marker.
     Runnable prepare() {
         Object row = Hibernate.unproxy(((EntityManager) rows).find(persister.getMappedClass(), entry.getId()));
         if (row == null && isOwn) {
@@ -106,7 +105,17 @@ final class EntityUpdate {
             Object before = isInverse && contents.isSame(types[i], now[i], value) ? now[i] : loaded[i];
             merge(name, types[i], before, now[i], value, new Setters(it -> persister.setValue(entity, i, it), it -> loaded[i] = it));
         });
-        return steps.isEmpty() ? () -> {} : this::apply;
+        if (steps.isEmpty()) {
+            return () -> {};
+        }
+        // A @PostLoad method that remembers the loaded values, as for an audit log, would take an unflushed change for one.
+        int[] unflushed = IntStream.of(properties)
+                .filter(i -> loaded[i] != UNFETCHED && !types[i].isCollectionType() && !contents.isSame(types[i], loaded[i], now[i])).toArray();
+        IntStream.of(unflushed).forEach(i -> persister.setValue(row, i, types[i].deepCopy(now[i], session.getFactory())));
+        if (unflushed.length > 0 && LoadCallbacks.changeFields(rows, row)) {
+            throw conflict(persister.getEntityName() + " has changed while its @PostLoad method depends on your unflushed change");
+        }
+        return this::apply;
     }
 
     private void merge(String name, Type type, @Nullable Object loaded, @Nullable Object now, @Nullable Object stored, Setters setters) {
@@ -117,8 +126,8 @@ final class EntityUpdate {
             mergeEmbedded(name, (CompositeType) type, loaded, now, stored, setters);
         } else if (!contents.isSame(type, loaded, stored)) {
             boolean isChangedHere = !contents.isSame(type, loaded, now);
-            if (isChangedHere && isOwn && (now instanceof Temporal || now instanceof Date)) {
-                return; // The database has rounded the time that this transaction has written.
+            if (isChangedHere && isOwn && isNormalized(loaded, stored)) {
+                return;
             }
             if (isChangedHere || !mayChange || hasCollection(type)) {
                 throw conflict(persister.getEntityName() + "." + name + " has changed");
@@ -129,6 +138,17 @@ final class EntityUpdate {
                 setters.loaded.accept(type.deepCopy(value, session.getFactory()));
             });
         }
+    }
+
+    /** Returns whether the database may have rounded or padded the value that this transaction has written. */
+    private static boolean isNormalized(@Nullable Object written, @Nullable Object stored) {
+        return switch (written) {
+            case Temporal _, Date _ -> true;
+            case BigDecimal number ->
+                stored instanceof BigDecimal rounded && number.setScale(rounded.scale(), RoundingMode.HALF_UP).compareTo(rounded) == 0;
+            case String text -> stored instanceof String padded && text.stripTrailing().equals(padded.stripTrailing());
+            case null, default -> false;
+        };
     }
 
     /** Keeps the embedded object, which the program may refer to. */
@@ -208,13 +228,12 @@ final class EntityUpdate {
             changed.forEach(tracker::$$_hibernate_trackChange);
         }
         // A @PostLoad method may derive other fields.
-        PostLoadEvent event = new PostLoadEvent((EventSource) session).setEntity(entity).setId(entry.getId()).setPersister(persister);
-        session.getFactory().getEventEngine().getListenerRegistry().getEventListenerGroup(EventType.POST_LOAD)
-                .fireEventOnEachListener(event, PostLoadEventListener::onPostLoad);
+        LoadCallbacks.run(session, entity);
     }
 
     private ConflictException conflict(String reason) {
         return new ConflictException("cannot run " + method + ": " + reason + ", and the entity was loaded before the lock: retry the whole"
-                + " request, or load the entity inside the method, and use existsById or a projection before it");
+                + " request, or load the entity inside the method, and use existsById or a projection before it."
+                + " If your own SQL or bulk update has changed it, clear the EntityManager before the call");
     }
 }
