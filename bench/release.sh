@@ -16,7 +16,7 @@ build_commit() {
   cache=$tree/target/bench-cache
   [ -e "$tree/.built" ] && return
   mkdir -p "$tree"
-  git archive "$commit" | tar -x -C "$tree"
+  tools/extract_commit.sh "$commit" "$tree"
   env -u CARGO_TARGET_DIR BENCH_CACHE="$cache" "$tree/bench/run.sh" --prepare "${needs[@]}"
   touch "$tree/.built"
 }

@@ -115,7 +115,7 @@ $(TARGET)/releases/%/.extracted:
 	$(REQUIRE_GIT)
 	@git cat-file -e '$*^{commit}' || { echo "this clone lacks the released commit $*: run git fetch --unshallow" >&2; exit 1; }
 	@rm -rf $(@D) && mkdir -p $(@D)
-	git archive $* | tar -x -C $(@D)
+	tools/extract_commit.sh $* $(@D)
 	@touch $@
 
 $(LAST_RELEASE_TREE)/venv/.made: $(LAST_RELEASE_TREE)/.extracted bindings-python/requirements-test.txt | setup-build

@@ -19,7 +19,7 @@ def extract(release, folder):
     """Writes the files of a release into `folder`, and returns it."""
     found = run("git", "cat-file", "-e", f"{release}^{{commit}}", cwd=ROOT, check=False)
     assert found.returncode == 0, f"this clone lacks the commit {release}: run `git fetch --unshallow`"
-    run("bash", "-o", "pipefail", "-c", 'git archive "$0" | tar -x -C "$1"', release, folder, cwd=ROOT)
+    run(ROOT / "tools/extract_commit.sh", release, folder, cwd=ROOT)
     return folder
 
 
