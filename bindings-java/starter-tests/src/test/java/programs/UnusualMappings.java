@@ -293,6 +293,23 @@ abstract class UnusualMappings extends Programs {
     }
 
     @Test
+    void aCallbackDoesNotOverwriteATransientValue() {
+        meanwhile("INSERT INTO fare (id, trips, zone, state) VALUES (1, 0, 0, 'new')");
+        request(() -> {
+            Fare fare = entities.find(Fare.class, 1L);
+            atReadCommitted(() -> {
+                fare.state = "paid";
+                fare.amount = new BigDecimal("1.005");
+                entities.flush();
+                locked(() -> assertEquals("new", fare.loadedState, "rounding alone runs no callback"));
+            });
+            meanwhile("UPDATE fare SET trips = 1");
+            assertConflict("@PostLoad");
+            assertEquals("new", fare.loadedState);
+        });
+    }
+
+    @Test
     void aValueThatTheDatabaseHasRoundedOrPaddedIsNoConflict() {
         meanwhile("INSERT INTO fare (id, trips, zone, state) VALUES (1, 0, 0, 'new')");
         atReadCommitted(() -> {

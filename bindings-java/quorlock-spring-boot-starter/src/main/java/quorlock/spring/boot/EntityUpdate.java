@@ -11,6 +11,7 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Objects;
 import java.util.function.Consumer;
+import java.util.function.IntConsumer;
 import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import org.hibernate.Hibernate;
@@ -56,6 +57,9 @@ final class EntityUpdate {
 
     private final List<Runnable> steps = new ArrayList<>();
     private boolean mayChange;
+
+    /** Whether a step does more than adopt the database's form of a value that this transaction has written. */
+    private boolean runsCallbacks;
 
     /** The setters of one property: in the entity or an embedded object, and in Hibernate's copy of that. */
     private record Setters(Consumer<@Nullable Object> now, Consumer<@Nullable Object> loaded) {}
@@ -105,17 +109,24 @@ final class EntityUpdate {
             Object before = isInverse && contents.isSame(types[i], now[i], value) ? now[i] : loaded[i];
             merge(name, types[i], before, now[i], value, new Setters(it -> persister.setValue(entity, i, it), it -> loaded[i] = it));
         });
-        if (steps.isEmpty()) {
-            return () -> {};
+        if (runsCallbacks) {
+            int[] columns = IntStream.of(properties).filter(i -> loaded[i] != UNFETCHED && !types[i].isCollectionType()).toArray();
+            checkCallbacks(row, columns, loaded, now);
         }
-        // A @PostLoad method that remembers the loaded values, as for an audit log, would take an unflushed change for one.
-        int[] unflushed = IntStream.of(properties)
-                .filter(i -> loaded[i] != UNFETCHED && !types[i].isCollectionType() && !contents.isSame(types[i], loaded[i], now[i])).toArray();
-        IntStream.of(unflushed).forEach(i -> persister.setValue(row, i, types[i].deepCopy(now[i], session.getFactory())));
-        if (unflushed.length > 0 && LoadCallbacks.changeFields(rows, row)) {
-            throw conflict(persister.getEntityName() + " has changed while its @PostLoad method depends on your unflushed change");
+        return steps.isEmpty() ? () -> {} : this::apply;
+    }
+
+    /** Tries the {@code @PostLoad} methods on the {@code row}. One that remembers the loaded values, as for an audit log, must not run again. */
+    private void checkCallbacks(Object row, int[] columns, Object[] loaded, Object[] now) {
+        Type[] types = persister.getPropertyTypes();
+        IntConsumer copy = i -> persister.setValue(row, i, types[i].deepCopy(now[i], session.getFactory()));
+        int[] unflushed = IntStream.of(columns).filter(i -> !contents.isSame(types[i], loaded[i], now[i])).toArray();
+        IntStream.of(unflushed).forEach(copy);
+        boolean readsUnflushed = unflushed.length > 0 && LoadCallbacks.changeFields(rows, row);
+        IntStream.of(columns).forEach(copy);
+        if (readsUnflushed || LoadCallbacks.wouldOverwrite(rows, row, entity)) {
+            throw conflict(persister.getEntityName() + " has changed, and its @PostLoad method cannot run again after your own change");
         }
-        return this::apply;
     }
 
     private void merge(String name, Type type, @Nullable Object loaded, @Nullable Object now, @Nullable Object stored, Setters setters) {
@@ -132,6 +143,7 @@ final class EntityUpdate {
             if (isChangedHere || !mayChange || hasCollection(type)) {
                 throw conflict(persister.getEntityName() + "." + name + " has changed");
             }
+            runsCallbacks |= !isOwn || !isNormalized(loaded, stored);
             steps.add(() -> {
                 Object value = adopt(type, stored);
                 setters.now.accept(value);
@@ -193,6 +205,7 @@ final class EntityUpdate {
         if (!isNewInverse || collection.isDirty() || !mayChange) {
             throw conflict(persister.getEntityName() + "." + name + " has other elements than the database");
         }
+        runsCallbacks = true;
         steps.add(() -> type.replace(stored, collection, session, entity, new IdentityHashMap<>()));
     }
 
@@ -228,12 +241,15 @@ final class EntityUpdate {
             changed.forEach(tracker::$$_hibernate_trackChange);
         }
         // A @PostLoad method may derive other fields.
-        LoadCallbacks.run(session, entity);
+        if (runsCallbacks) {
+            LoadCallbacks.run(session, entity);
+        }
     }
 
     private ConflictException conflict(String reason) {
         return new ConflictException("cannot run " + method + ": " + reason + ", and the entity was loaded before the lock: retry the whole"
                 + " request, or load the entity inside the method, and use existsById or a projection before it."
-                + " If your own SQL or bulk update has changed it, clear the EntityManager before the call");
+                + " After your own bulk update or one-sided association, a retry does not help: flush the EntityManager in a transaction,"
+                + " clear it, and load your entities again");
     }
 }
