@@ -7,9 +7,10 @@ use crate::value::{Value, list};
 use quorlock::{Error, ErrorKind, Lease, Result, bridge};
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A lease that Java has.
-pub struct Held(Arc<Lease>);
+/// A lease that Java has, and whether it has been [discarded](discard).
+pub struct Held(Arc<Lease>, AtomicBool);
 
 impl Deref for Held {
     type Target = Lease;
@@ -22,7 +23,7 @@ impl Deref for Held {
 impl Drop for Held {
     /// The garbage collector must not release a lock in the middle of the work that it protects, so the core keeps the lease.
     fn drop(&mut self) {
-        if !self.released() {
+        if !self.released() && !*self.1.get_mut() {
             bridge::keep_collected(self.0.clone());
         }
     }
@@ -30,7 +31,17 @@ impl Drop for Held {
 
 /// Passes a lease to Java: its fencing token, its names and its handle.
 pub fn register(lease: Lease) -> Value {
-    list![lease.fence(), Value::from_iter(lease.names()), handles::insert(Held(Arc::new(lease)))]
+    list![
+        lease.fence(),
+        Value::from_iter(lease.names()),
+        handles::insert(Held(Arc::new(lease), AtomicBool::new(false)))
+    ]
+}
+
+/// Frees an object that the program cannot use any more. If it is a lease, that releases it.
+pub fn discard(id: u64) {
+    handles::get::<Held>(id).inspect(|held| held.1.store(true, Ordering::Relaxed));
+    handles::free(id);
 }
 
 fn find(args: &mut Args) -> Result<Option<Arc<Held>>> {

@@ -14,6 +14,7 @@ pub fn invoke(mut args: Args) -> Result<Value> {
         "start" => start(args)?.into(),
         "cancel" => args.get("call").map(calls::cancel)?.into(),
         "free" => args.get("handle").map(handles::free)?.into(),
+        "discard" => args.get("handle").map(lease::discard)?.into(),
         "version" => quorlock::VERSION.into(),
         "limits" => list![quorlock::MAX_NAME_BYTES as u64, quorlock::limits::MAX_NAMES as u64],
         "events.read" => events::read(args.get("next")?, args.get("wait")?),

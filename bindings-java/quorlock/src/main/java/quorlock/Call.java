@@ -188,7 +188,7 @@ final class Call<T extends @Nullable Object> {
 
     private static void freeObjects(@Nullable Object value) {
         if (value instanceof Wire.NewObject object) {
-            Native.callDespiteFullHeap("free", object.id());
+            Native.discard(object.id());
         } else if (value instanceof Object[] items) {
             for (Object item : items) {
                 freeObjects(item);

@@ -26,6 +26,7 @@ final class Handle {
     private static final class Cleanup extends PhantomReference<Handle> {
         private final long id;
         private final Runnable beforeFree;
+        private volatile boolean isDiscarded = true;
 
         Cleanup(Handle handle, Runnable beforeFree) {
             super(handle, COLLECTED);
@@ -38,7 +39,11 @@ final class Handle {
                 try {
                     beforeFree.run();
                 } finally {
-                    Native.callDespiteFullHeap("free", id);
+                    if (isDiscarded) {
+                        Native.discard(id);
+                    } else {
+                        Native.callDespiteFullHeap("free", id);
+                    }
                 }
             }
         }
@@ -58,6 +63,13 @@ final class Handle {
         if (COLLECTED.poll() instanceof Cleanup due) {
             due.run();
         }
+        cleanup.isDiscarded = false;
+    }
+
+    /** Like {@link Native#discard}. The mark needs no memory, so it also counts if the garbage collector frees the object first. */
+    void discard() {
+        cleanup.isDiscarded = true;
+        cleanup.run();
     }
 
     void free() {

@@ -5,6 +5,9 @@ import org.jspecify.annotations.Nullable;
 
 /** The entry to the native library. {@code operations.rs} lists the operations. */
 final class Native {
+    /** A literal would be allocated at its first use, when the heap is full. */
+    private static final String DISCARD = String.valueOf("discard");
+
     /** The result of an operation that has succeeded without a value. */
     private static final Object DONE = new @Nullable Object[] {true, null};
 
@@ -67,6 +70,11 @@ final class Native {
                 Threads.pause();
             }
         }
+    }
+
+    /** Frees an object after a failure of the JVM. A lease is released, because it would otherwise be renewed forever. */
+    static void discard(long id) {
+        callDespiteFullHeap(DISCARD, id);
     }
 
     private static @Nullable Object send(String operation, @Nullable Object... arguments) {

@@ -41,7 +41,7 @@ class FullHeapTest extends ServerTest {
                         lock.acquire().close();
                         count.incrementAndGet();
                     } catch (OutOfMemoryError | QuorlockException failed) {
-                        // A lease that has been dropped expires, and a later round succeeds.
+                        // The lease is released all the same, so a later round succeeds.
                     }
                 }
             });
