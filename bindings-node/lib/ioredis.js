@@ -81,15 +81,28 @@ function readIoredis(client) {
 
 const [checkInterval, maxTimeout] = [100, 2 ** 31 - 1]
 
+/** @type {WeakMap<object, (times: number) => number>} */
+const defaultStrategies = new WeakMap()
+
+/** The delays of this version of ioredis. Calling the program's own strategy could have side effects. @param {any} client */
+function defaultStrategyOf(client) {
+  if (client.isCluster) return (/** @type {number} */ times) => Math.min(50 * times, 2000)
+  const type = Object.getPrototypeOf(client)
+  const strategy = defaultStrategies.get(type) ?? client.duplicate({ lazyConnect: true, retryStrategy: undefined }).options.retryStrategy
+  defaultStrategies.set(type, strategy)
+  return strategy
+}
+
 /** About how many ms the client keeps a command while its server is down, assuming ioredis's own delays. @param {any} client */
 function outageOf(client) {
   const { enableOfflineQueue, retryStrategy, clusterRetryStrategy, maxRetriesPerRequest = 20, commandTimeout } = optionsOf(client)
   const strategy = client.isCluster ? clusterRetryStrategy : retryStrategy
   if (!enableOfflineQueue || client.status === 'end' || typeof strategy !== 'function') return 0
   const retries = typeof maxRetriesPerRequest === 'number' && maxRetriesPerRequest >= 0 ? maxRetriesPerRequest : Infinity
-  // Each delay is 50 ms longer than the last, up to 2 s.
+  const delayOf = defaultStrategyOf(client)
   const rising = Math.min(retries, 40)
-  return Math.min(25 * rising * (rising + 1) + 2000 * (retries - rising), commandTimeout > 0 ? commandTimeout : Infinity)
+  const first = Array.from({ length: rising }, (_, i) => delayOf(i + 1)).reduce((sum, delay) => sum + delay, 0)
+  return Math.min(Math.round(first + delayOf(40) * (retries - rising)), commandTimeout > 0 ? commandTimeout : Infinity)
 }
 
 /**
