@@ -72,7 +72,7 @@ def until(condition: Callable[[], object], limit: float = 5.0) -> None:
 
 def python(code: str, *arguments: str) -> "subprocess.Popen[str]":
     """A Python of its own, running `code`. Warnings are errors there; pipes for input, output and errors."""
-    command = [sys.executable, "-W", "error", "-c", code, *arguments]
+    command = [sys.executable, "-W", "error", "-W", "ignore:This process (pid=:DeprecationWarning", "-c", code, *arguments]
     pipe = subprocess.PIPE
     return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, bufsize=1)
 

@@ -36,7 +36,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, suppress
 from contextvars import Context, ContextVar
-from types import AsyncGeneratorType, CodeType, FrameType, MethodType
+from types import AsyncGeneratorType, CodeType, FrameType, MethodType, SimpleNamespace
 from typing import Any, TypeAlias, TypeGuard
 
 from ._errors import InternalError
@@ -219,6 +219,9 @@ def inherited() -> Context:
 
 
 class PatchSafeThread(threading.Thread):
+    # After a fork, gevent marks every other thread as done through this. Its fallback fails on a thread from before the patch.
+    _DummyThread__ghandle = SimpleNamespace(_set_done=lambda **_: None)
+
     def _delete(self) -> None:
         # If the program has monkey-patched since this thread started, `threading` no longer finds it by its id.
         with suppress(KeyError):
