@@ -249,7 +249,7 @@ final class EntityUpdate {
     private ConflictException conflict(String reason) {
         return new ConflictException("cannot run " + method + ": " + reason + ", and the entity was loaded before the lock: retry the whole"
                 + " request, or load the entity inside the method, and use existsById or a projection before it."
-                + " After your own bulk update or one-sided association, a retry does not help: flush the EntityManager in a transaction,"
-                + " clear it, and load your entities again");
+                + " After your own bulk update or one-sided association, a retry does not help: before the call, flush the"
+                + " EntityManager if you are in a transaction, clear it, and load your entities again");
     }
 }
