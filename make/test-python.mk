@@ -32,10 +32,10 @@ $(TARGET)/orms/.$(PROFILE): $(DIST)/.npm $(TARGET)/orms/.made
 	tar -xzf $(DIST)/*.tgz --strip-components 1 -C $(@D)/node_modules/quorlock
 	@touch $@
 
-# uWSGI embeds Python, so it needs one with a library. conda-forge has no build of it for 3.15. Only slow tests use it.
+# uWSGI embeds libpython, and conda-forge has that only up to 3.14. Only slow tests use it.
 .PHONY: $(TARGET)/uwsgi
 $(TARGET)/uwsgi: setup-build
-	tools/conda.sh $@ 'python ==3.15.1 *_cp315' libpython pip
+	tools/conda.sh $@ 'python ==3.14.8 *_cp314' 'libpython ==3.14.8' pip
 	CC=gcc LDFLAGS=-Wl,-rpath,$(abspath $@)/lib $@/bin/python -m pip install --quiet --disable-pip-version-check --root-user-action ignore uwsgi==2.0.31
 
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.

@@ -11,6 +11,10 @@
   <artifactId>data-source-tests</artifactId>
   <description>Tests the starter behind Druid, dynamic-datasource and ShardingSphere, whose dependencies conflict with Hibernate's</description>
 
+  <properties>
+    <shardingsphere.version>5.5.3</shardingsphere.version>
+  </properties>
+
   <dependencyManagement>
     <dependencies>
       <dependency>
@@ -79,7 +83,43 @@
     <dependency>
       <groupId>org.apache.shardingsphere</groupId>
       <artifactId>shardingsphere-jdbc</artifactId>
-      <version>5.5.3</version>
+      <version>${shardingsphere.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shardingsphere</groupId>
+      <artifactId>shardingsphere-sharding-core</artifactId>
+      <version>${shardingsphere.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shardingsphere</groupId>
+      <artifactId>shardingsphere-standalone-mode-repository-memory</artifactId>
+      <version>${shardingsphere.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shardingsphere</groupId>
+      <artifactId>shardingsphere-infra-data-source-pool-hikari</artifactId>
+      <version>${shardingsphere.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shardingsphere</groupId>
+      <artifactId>shardingsphere-authority-simple</artifactId>
+      <version>${shardingsphere.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shardingsphere</groupId>
+      <artifactId>shardingsphere-jdbc-dialect-mysql</artifactId>
+      <version>${shardingsphere.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.shardingsphere</groupId>
+      <artifactId>shardingsphere-jdbc-dialect-postgresql</artifactId>
+      <version>${shardingsphere.version}</version>
       <scope>test</scope>
     </dependency>
     <dependency>

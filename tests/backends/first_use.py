@@ -107,7 +107,7 @@ ON_REDIS = {
     "limit": lambda client: client.rate_limit(name(), 100, 1).acquire(),
     "strict": strict,
     "eval": lambda client: client.atomic().eval([name()], "return redis.call('INCRBY', KEYS[1], ARGV[1])", [1]),
-    "transaction": lambda client: client.atomic().transaction([name()]).run(lambda tx: tx.get(name())),
+    "transaction": lambda client: client.atomic().transaction([name()], lambda tx: tx.get(name())),
 }
 FEATURES = ON_EVERY_BACKEND | SHARED | ON_REDIS | {"fenced": fenced}
 

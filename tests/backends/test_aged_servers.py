@@ -137,6 +137,6 @@ def test_zookeeper_deletes_results_that_expire_faster_than_100_a_second(start_se
             eventually(lambda: not any("mail" in name for name in nodes.children(values)))
             eventually(lambda: nodes.version(sweep) == version + 2)
             assert 0 < int(nodes.get(sweep)[0]) < NAMES + 10, "the next interval depends only on the nodes that were kept"
-        assert client.run_once("kept", keep=600).run(lambda _: "again") == b"valid"
+        assert client.run_once("kept", keep=600).run(lambda _: "again") == "valid"
     eventually(lambda: not server.nodes("/quorlock/locks"))
     assert_cost_is_linear(server.url, lambda: None, requests)

@@ -16,7 +16,7 @@ def data(server, backend):
         return [entry for key in server.keys() if key != "lock:epoch" for entry in server.ctl("get", key)["kvs"]]  # noqa: SIM118
     if backend == "zookeeper":
         # The server itself deletes the node of an unused lock.
-        paths = [path for path in server.nodes() if not path.endswith(("}", "/fence"))]
+        paths = [path for path in server.nodes() if not path.endswith(("}", "}:rw", "/fence"))]
         with server.admin() as nodes:
             return {path: nodes.get(path)[0] for path in paths}
     if backend == "postgresql":

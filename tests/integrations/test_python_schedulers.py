@@ -123,11 +123,11 @@ def test_celery_runs_each_tick_once(page, start, bed):
 
 def test_a_celery_task_can_be_decorated_with_the_job(page, start, client, bed):
     broker = bed.server()
-    task = "@app.task\n@sync_job\ndef plain(number):\n    return number + quorlock.current_run().attempt\n\n\ndef sync_accounts"
+    task = "@app.task\n@sync_job\ndef plain():\n    return 41 + quorlock.current_run().attempt\n\n\ndef sync_accounts"
     work, _ = page("celery", ("def sync_accounts", task), ('cron="*/5 * * * *"', 'cron="@yearly"'))
     start_worker(start, work, broker)
     with celery.Celery(broker=broker, backend=broker) as app:
-        assert [app.send_task("tasks.plain", [41]).get(60) for _ in range(2)] == [42, None]
+        assert [app.send_task("tasks.plain").get(60) for _ in range(2)] == [42, None]
 
 
 def django_command(page, start, folder, *changes):
@@ -149,7 +149,10 @@ def test_a_django_standby_takes_over_from_a_failed_command(page, start, client, 
     assert record.last_success == record.last_attempt and record.last_success.attempt == 2
 
 
-@pytest.mark.parametrize(("changes", "hour"), [([], 3), ([(', tz="UTC"', "")], 18)], ids=["page", "without_tz"])
-def test_a_django_command_needs_tz_to_ignore_the_time_zone_setting(page, start, client, tmp_path, changes, hour):
-    start(*django_command(page, start, tmp_path, *changes)).exits().expect("invoices sent")
-    assert client.job_record("send_invoices").last_success.tick.hour == hour
+def test_a_django_command_uses_its_tz_and_not_the_time_zone_setting(page, start, client, tmp_path):
+    start(*django_command(page, start, tmp_path)).exits().expect("invoices sent")
+    assert client.job_record("send_invoices").last_success.tick.hour == 3
+
+
+def test_a_django_command_without_tz_is_refused(page, start, tmp_path):
+    assert "needs the time zone" in start(*django_command(page, start, tmp_path, (', tz="UTC"', ""))).exits(1).err

@@ -16,8 +16,15 @@ from quorlock.compat.redis_lock import Lock
 
 pytestmark = pytest.mark.slow
 
-EXPECTED_FAILURES = {"test_blocking_timeout", "test_context_manager_blocking_timeout"}
-"""These tests patch the clock in redis-py's module and count its sleeps. The drop-in waits in a queue instead."""
+EXPECTED_FAILURES = {
+    # These patch the clock in redis-py's module and count its sleeps. The drop-in waits in a queue instead.
+    "test_blocking_timeout",
+    "test_context_manager_blocking_timeout",
+    "test_acquire_sleep_overrides_constructor_sleep",
+    "test_blocking_timeout_sleep_overrides_constructor_sleep",
+    # The drop-in's token is no UUID, because it starts with its client's ID.
+    "test_default_token_is_random_uuid4",
+}
 
 
 def test_the_lock_tests_of_redis_py_pass(start, url, tmp_path):
@@ -28,7 +35,7 @@ def test_the_lock_tests_of_redis_py_pass(start, url, tmp_path):
     where = [f"--redis-url={url}", f"--redis-mod-url={url}"]
     out = start("pytest", "-q", "-p", "redis_py_plugin", "--tb=line", *where, *files, PYTHONPATH=str(Path(__file__).parent)).exits(1).out
     assert set(re.findall(r"^(?:FAILED|ERROR) \S+::(\w+)", out, re.MULTILINE)) <= EXPECTED_FAILURES, out
-    assert "4 failed, 88 passed" in out, out
+    assert "11 failed, 117 passed" in out, out
 
 
 def test_the_lock_tests_of_django_redis_pass(start, url, tmp_path, bed):

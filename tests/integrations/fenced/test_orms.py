@@ -120,22 +120,23 @@ def test_a_failed_flush_does_not_hide_an_earlier_commit(engine, other, leases):
 
 
 @on_databases("sqlite")
-def test_an_async_session_reloads_with_the_options_of_its_queries(database_url, other, leases):
+def test_an_async_session_with_a_loaded_collection_is_refused_however_it_was_loaded(database_url, other, leases):
     run(other, "CREATE TABLE ledger (account INTEGER, number INTEGER, amount INTEGER)")
     run(other, "INSERT INTO ledger VALUES (1, 1, 0), (1, 2, 5)")
 
     async def main():
         engine = create_async_engine(database_url.replace(":", "+aiosqlite:", 1))
-        for entity, numbers in [(Account, [2]), (orm.aliased(Account), [1, 2])]:
+        for entity in (Account, orm.aliased(Account)):
             async with AsyncSession(engine) as session:
                 user = await session.scalar(sqlalchemy.select(entity).options(orm.selectinload(entity.entries.and_(Entry.amount > 0))))
-                async with fenced_transaction(session, leases[1]):
-                    assert [each.number for each in user.entries] == numbers
+                with pytest.raises(InvalidArgumentError, match="has loaded the collection Account.entries"):
+                    await fenced_transaction(session, leases[1]).__aenter__()
+                assert [each.number for each in user.entries] == [2]
         async with AsyncSession(engine) as session:
             user = await session.get(Account, 1, options=[orm.raiseload(Account.entries)])
             orm.attributes.set_committed_value(user, "entries", [])
-            async with fenced_transaction(session, leases[1]):
-                assert len(user.entries) == 2
+            with pytest.raises(InvalidArgumentError, match="has loaded the collection Account.entries"):
+                await fenced_transaction(session, leases[1]).__aenter__()
         await engine.dispose()
 
     asyncio.run(main())
@@ -199,14 +200,14 @@ def test_an_async_session_reloads_what_a_dependency_has_loaded(driver, database_
     async def main():
         engine = create_async_engine(database_url.replace(":", f"+{driver}:", 1))
         async with AsyncSession(engine, expire_on_commit=False) as session:
-            user = await session.get(Account, 1, options=[orm.selectinload(Account.entries)])
+            user = await session.get(Account, 1)
             deleted, entry = await session.get(Account, 2), await session.get(Entry, (2, 1))
             with fenced_transaction(other, leases[0]):
                 deposit(other)
                 for statement in ("INSERT INTO ledger VALUES (1, 2, 0)", "UPDATE ledger SET amount = 5", "DELETE FROM account WHERE id = 2"):
                     run(other, statement)
             async with fenced_transaction(session, leases[1]):
-                assert ([each.amount for each in user.entries], entry.amount) == ([5, 5], 5)
+                assert (user.balance, entry.amount) == (1, 5)
                 assert deleted in session and await session.get(Account, 2) is None
                 (await session.get(Account, user.id)).balance += 1
             assert user.balance == 2

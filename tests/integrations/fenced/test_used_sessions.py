@@ -270,10 +270,14 @@ def another_expression(session, *_):
 @operation(0, blocking=1, in_asyncio=0, during=f"{SPEND}; {EDIT}", each=[
     lambda session: session.get(Wallet, 1).spent,
     lambda session: session.scalars(WALLET.with_for_update().execution_options(yield_per=10)).all()[0].spent,
-    lambda session: session.scalar(PURCHASE).amount,
 ])
 def reads_that_need_populate_existing(session, wallet, purchase, read):
     return read(session)
+
+
+@operation(0, blocking=1, during=EDIT)
+def a_query_refreshes_an_unversioned_object(session, wallet, purchase, _):
+    return session.scalar(PURCHASE).amount
 
 
 @pytest.fixture

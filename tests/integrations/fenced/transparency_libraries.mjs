@@ -145,10 +145,10 @@ export const libraries = {
   async MikroORM() {
     const { BigIntType, EntitySchema, LockMode, MikroORM, OptimisticLockError } = require(`@mikro-orm/${dialect}`)
     const number = (more) => ({ type: 'number', ...more })
-    const purchases = { kind: '1:m', entity: 'Purchase', mappedBy: 'wallet' }
+    const purchases = { kind: '1:m', entity: () => entities[1], mappedBy: 'wallet' }
     const entities = Object.entries({
       Wallet: { spent: number(), version: number({ version: true }), credit: { type: new BigIntType() }, purchases },
-      Purchase: { amount: number(), wallet: { kind: 'm:1', entity: 'Wallet' } },
+      Purchase: { amount: number(), wallet: { kind: 'm:1', entity: () => entities[0] } },
     }).map(([name, properties]) => new EntitySchema({ name, properties: { id: number({ primary: true }), ...properties } }))
     const em = (await MikroORM.init({ clientUrl: url, entities })).em.fork()
     async function add(tx, wallet, amount) {
@@ -158,12 +158,12 @@ export const libraries = {
     }
     return {
       ...withSql({ em }, async (tx, sql) => [await tx.execute(sql)]),
-      load: (tx, lock) => tx.findOneOrFail('Wallet', 1, lock && { lockMode: LockMode.PESSIMISTIC_WRITE }),
+      load: (tx, lock) => tx.findOneOrFail(entities[0], 1, lock && { lockMode: LockMode.PESSIMISTIC_WRITE }),
       add,
       addIfCurrent: add,
       isVersionError: (error) => error instanceof OptimisticLockError,
       purchases: async (tx, $gte, $lte) =>
-        (await tx.find('Wallet', {}, { populate: ['purchases'], populateWhere: { purchases: { amount: { $gte, $lte } } } }))[0].purchases.getItems(),
+        (await tx.find(entities[0], {}, { populate: ['purchases'], populateWhere: { purchases: { amount: { $gte, $lte } } } }))[0].purchases.getItems(),
       savepoint: (tx, body) => tx.transactional(body, { clear: true }),
     }
   },

@@ -1,6 +1,5 @@
 //! A strict limit refunds the caller's own tokens: callers that reserve too many still get its rate, and no window overflows.
 
-use crate::support::*;
 use quorlock::{Rate, RateLimit, Wait};
 use quorlock_sim::case::*;
 use std::cell::RefCell;

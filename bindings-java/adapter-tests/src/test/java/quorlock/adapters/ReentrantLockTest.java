@@ -234,14 +234,13 @@ class ReentrantLockTest extends WithRedis {
     }
 
     @Test
-    void aThreadThatEndsWhileLockedLeavesTheLockToItsTtl() throws Exception {
+    void aThreadThatEndsWhileLockedKeepsTheLock() throws Exception {
         QuorlockReentrantLock brief = new QuorlockReentrantLock(client, "a", Duration.ofSeconds(3));
         awaitCollected(Background.call(() -> {
             brief.lock();
             return new WeakReference<>(brief.lease());
         }).get());
-        assertTrue(lock.tryLock(1, DAYS));
-        lock.unlock();
+        assertFalse(lock.tryLock(5_000, MILLISECONDS), "the lease is renewed beyond its TTL");
     }
 
     @Test

@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.LockModeType;
+import java.sql.ResultSet;
+import java.sql.SQLException;
 import java.util.List;
 import java.util.function.Function;
 import org.apache.ibatis.annotations.Select;
@@ -15,6 +17,7 @@ import org.mybatis.spring.SqlSessionFactoryBean;
 import org.mybatis.spring.SqlSessionTemplate;
 import org.springframework.dao.OptimisticLockingFailureException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.core.RowMapperResultSetExtractor;
 import org.springframework.jdbc.core.SimplePropertyRowMapper;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import shop.Purchase;
@@ -78,7 +81,7 @@ interface Library {
         return List.of(
                 new Hibernate(app.bean(EntityManager.class)),
                 new WithSql("MyBatis", mapper::wallets, mapper::purchases, mapper::update),
-                new WithSql("jOOQ", sql -> jooq.fetch(sql).into(Wallet.class), sql -> jooq.fetch(sql).into(Purchase.class), jooq::execute),
+                new WithSql("jOOQ", sql -> fetch(jooq, sql, Wallet.class), sql -> fetch(jooq, sql, Purchase.class), jooq::execute),
                 new WithSql("JdbcTemplate", sql -> jdbc.query(sql, new SimplePropertyRowMapper<>(Wallet.class)),
                         sql -> jdbc.query(sql, new SimplePropertyRowMapper<>(Purchase.class)), jdbc::update));
     }
@@ -159,6 +162,15 @@ interface Library {
         @Override
         public String toString() {
             return name;
+        }
+    }
+
+    /** jOOQ maps a class with JPA annotations only through an extension. */
+    private static <T> List<T> fetch(DSLContext jooq, String sql, Class<T> type) {
+        try (ResultSet rows = jooq.fetch(sql).intoResultSet()) {
+            return new RowMapperResultSetExtractor<>(new SimplePropertyRowMapper<>(type)).extractData(rows);
+        } catch (SQLException error) {
+            throw new AssertionError(error);
         }
     }
 }

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static quorlock.testbed.Await.until;
 
 import java.io.IOException;
 import java.lang.reflect.InvocationTargetException;
@@ -62,6 +63,12 @@ class EndedHandleTableTest extends ServerTest {
             Client close closeAsync
             Lease awaitLost close release releaseAsync
             Sql recordOutcome
+            """);
+
+    /** A closed client's lock stays taken until one of these shows that its work is over. */
+    private static final Set<String> ENDS_THE_WORK = Operations.methods("""
+            Lease close release releaseAsync
+            RunOnce finish finishAsync
             """);
 
     private static final String ENDED_LEASE = "(Closed|InvalidArgument)Exception: .*(released|exported|downgraded)|LockLostException";
@@ -260,7 +267,7 @@ class EndedHandleTableTest extends ServerTest {
     /** Returns what a program can get from a client before it closes that. */
     private List<Object> objectsOf(Client of) {
         return List.of(of, of.lock(name), of.semaphore(name, 1), of.rwLock(name), of.election(name), of.election(name).watch(), job(of),
-                of.scheduled(name), scheduled(of), of.rateLimit(name, Rate.of(9, TTL)), of.atomic(), of.atomic().transaction(List.of(name)),
+                of.scheduled(name).every(TTL), scheduled(of), of.rateLimit(name, Rate.of(9, TTL)), of.atomic(), of.atomic().transaction(List.of(name)),
                 of.atomic().replace(name, Replacement.Kind.LIST));
     }
 
@@ -334,7 +341,12 @@ class EndedHandleTableTest extends ServerTest {
         } catch (QuorlockException failure) {
             assertTrue(failure.toString().matches("quorlock\\.(" + error + ").*"), title + ": " + failure);
         }
-        assertEquals(before, data(), title + " has changed the data");
+        if (owner.closed() && ENDS_THE_WORK.contains(Operations.nameOf(method))) {
+            until("the lock is free", () -> !testbed.isHeld(name));
+            assertFalse(data().contains(":result"), title);
+        } else {
+            assertEquals(before, data(), title + " has changed the data");
+        }
         if (handle instanceof Lease lease) {
             assertFalse(lease.held(), title);
         }
@@ -375,7 +387,7 @@ class EndedHandleTableTest extends ServerTest {
     /** Returns an argument with which the method would succeed on a live handle. */
     private Object argument(Class<?> type, Method method) {
         if (method.getName().startsWith("adopt")) {
-            return other.lock(name).acquire().export();
+            return other.lock(name + "exported").acquire().export();
         }
         if (type == Object[].class) {
             return method.getName().equals("queue") ? new Object[] {"SET", name + "written", 1} : new Object[] {"GET", name};

@@ -73,10 +73,10 @@ class ExitTest extends ServerTest {
             AtomicBoolean warned = new AtomicBoolean();
             LOGGER.setFilter(record -> record.getMessage().startsWith("a lease was dropped") && warned.compareAndSet(false, true));
             WeakReference<Lease> lease = new WeakReference<>(Client.builder(args[0]).ttl(Duration.ofMinutes(30)).build().lock("job").acquire());
-            until("the lease is collected", () -> {
+            while (!lease.refersTo(null) || !warned.get()) {
                 System.gc();
-                return lease.refersTo(null) && warned.get();
-            });
+                Thread.sleep(10);
+            }
         }
     }
 

@@ -236,10 +236,14 @@ final class Operations {
             }
         });
         addBlocking("close with a lease", c -> {
+            Lease lease;
             try (Client own = c.shared.connect.get()) {
-                c.shared.kept.add(own.lock(c.key).acquire());
+                lease = own.lock(c.key).acquire();
+                c.shared.kept.add(lease);
                 c.step();
             }
+            // The lock stays taken until its holder has finished.
+            assertThrows(LockLostException.class, lease::close);
         });
     }
 
