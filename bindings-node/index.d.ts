@@ -57,7 +57,7 @@ export interface ClientOptions {
   /**
    * Whether to verify the server's TLS certificate. False lets anybody on the network path impersonate the server, and logs a
    * warning. By default, certificates are verified, except on PostgreSQL and MySQL. There, set this to true or use
-   * `sslmode=require`. A URL with `ssl_cert_reqs=none` also turns the default off. The option has no effect with `sslmode=disable`.
+   * `sslmode=require`. A URL with `ssl_cert_reqs=none` also turns the default off. True is invalid with `sslmode=disable`.
    */
   tlsVerify?: boolean | null | undefined
   /** The user to log in as. It needs no escaping, and overrides the URL's. */

@@ -50,7 +50,7 @@ pub(crate) struct ServerFlags {
     /// How long Redis keeps a fencing token beyond the TTL [default: 1h] [env: QUORLOCK_KEEP_FENCE]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     keep_fence: Option<String>,
-    /// Whether to verify the server's certificate; true also requires TLS on a database, except with sslmode=disable
+    /// Whether to verify the server's certificate; true also requires TLS on a database
     /// [env: QUORLOCK_TLS_VERIFY]
     #[arg(long, value_name = "true|false")]
     tls_verify: Option<String>,

@@ -1,5 +1,7 @@
 """Which host a client connects to, and how many connections and statements it keeps on the server."""
 
+import re
+
 import pytest
 import quorlock
 from programs import eventually
@@ -9,10 +11,12 @@ from .helpers import KEY, peak, request_counts
 
 
 @pytest.fixture
-def three_proxies(bed, server):
-    """A URL with three hosts, which lead to the same server through the proxies 0 to 2."""
+def three_proxies(bed, backend, server, start_server):
+    """A URL with three hosts, which lead to the same server through the proxies 0 to 2. etcd and ZooKeeper refuse that for a lone one."""
+    if backend in ("etcd", "zookeeper"):
+        server = start_server(members=3)
     hosts = [bed.ask("proxy", f"127.0.0.1:{server.port}").removeprefix("redis://") for _ in range(3)]
-    return server.url.replace(f"127.0.0.1:{server.port}", ",".join(hosts))
+    return re.sub(r"(127.0.0.1:\d+,?)+", ",".join(hosts), server.url)
 
 
 def busiest_proxy(client, bed):

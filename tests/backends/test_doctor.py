@@ -191,7 +191,9 @@ def test_every_etcd_member_must_answer_and_have_a_fixed_version(start: Start, st
 @pytest.mark.slow
 @on_backends("etcd")
 def test_the_hosts_of_an_etcd_url_must_form_one_cluster(start: Start, server: Any, start_server: Launch) -> None:
-    assert "2 different clusters" in Report(start, "--url", f"etcd://{server.hosts[0]},{start_server().hosts[0]}").risk("members")
+    first, second = (start_server(members=3).hosts[0] for _ in range(2))
+    assert "2 different clusters" in Report(start, "--url", f"etcd://{first},{second}").risk("members")
+    assert "no other member" in Report(start, "--url", f"etcd://{server.hosts[0]},{start_server().hosts[0]}", can_grant=False).risk("reachable")
 
 
 @pytest.mark.slow

@@ -114,14 +114,16 @@ def test_tidb_is_unknown_except_at_read_committed(start: Start, start_server: Ca
 
 
 @on_backends("postgresql")
-def test_yugabytedb_is_unknown_if_it_may_ignore_advisory_locks(start: Start, server: Any, stack: contextlib.ExitStack) -> None:
+def test_yugabytedb_is_refused_if_it_may_ignore_advisory_locks(start: Start, server: Any, stack: contextlib.ExitStack) -> None:
     setting = "SELECT CASE $1 WHEN 'yb_silence_advisory_locks_not_supported_error' THEN 'off' END"
     server.sql(f"CREATE SCHEMA yb AUTHORIZATION app; CREATE FUNCTION yb.current_setting(text, boolean) RETURNS text LANGUAGE sql AS $$ {setting} $$")
     stack.callback(server.sql, "DROP SCHEMA yb CASCADE")
     version = re.escape(server.sql("SHOW server_version").encode())
     with contextlib.closing(Rewrites(server, version, b"15.2-YB-2025.2.2.1-b0")) as proxy:
-        assert_unknown(start, proxy.url, "yb_silence_advisory_locks_not_supported_error")
-        assert not version_findings(Report(start, "--url", f"{proxy.url}?options=-csearch_path%3Dyb%2Cpg_catalog"))
+        with pytest.raises(quorlock.ServerRefusedError, match="yb_silence_advisory_locks_not_supported_error"):
+            assert_grants(proxy.url)
+        assert "YugabyteDB" in Report(start, "--url", proxy.url, can_grant=False).risk("reachable")
+        assert_grants(f"{proxy.url}?options=-csearch_path%3Dyb%2Cpg_catalog")
 
 
 @on_backends("postgresql")

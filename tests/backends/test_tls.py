@@ -1,5 +1,8 @@
 """TLS options that PostgreSQL, etcd and MySQL share. Each backend's folder has the rest."""
 
+import shutil
+import subprocess
+
 import pytest
 import quorlock
 from shared_fixtures import on_backends
@@ -29,3 +32,19 @@ def test_required_tls_verifies_certificates_and_never_falls_back(backend, server
         assert_refused(connect(server.url, tls_verify=True), "does not offer TLS")
         with pytest.raises(quorlock.InvalidArgumentError, match="tls_verify = false: contradicts the URL"):
             connect(f"{secure.url}?sslmode=verify-full", tls_verify=False)
+
+
+@on_backends("postgresql", "mysql")
+def test_a_failed_handshake_never_falls_back_to_plain_text(backend, start_server, connect, certificates):
+    key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-521", "-nodes", "-keyout", certificates / f"{backend}521.key"]
+    subprocess.run(["openssl", "req", "-x509", "-subj", "/CN=db", "-out", certificates / f"{backend}521", *key], check=True, capture_output=True)
+    shutil.chown(key[-1], (certificates / "local.key").owner())
+    server = start_tls_server(start_server, backend, certificates, f"{backend}521")
+    assert_refused(connect(server.url), "sslmode=disable")
+    assert connect(f"{server.url}?sslmode=disable").acquire("job").release()
+
+
+@on_backends("postgresql", "etcd", "mysql")
+def test_verification_without_tls_is_invalid(url, connect):
+    with pytest.raises(quorlock.InvalidArgumentError, match="tls_verify = true: has no certificate"):
+        connect(f"{url}?sslmode=disable", tls_verify=True)

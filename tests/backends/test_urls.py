@@ -41,10 +41,11 @@ def test_a_url_is_parsed_or_refused_without_showing_the_password(given, expected
     assert expected in message and "s3cret" not in message
 
 
-def test_the_first_client_of_a_process_warns_of_a_repeated_zookeeper_scheme(start):
+def test_the_first_client_of_a_process_warns_of_an_unreadable_password_file(start, tmp_path):
     """The client is never used, so it looks up no host."""
-    program = "import quorlock; client = quorlock.Client('zk://127.0.0.1:1,zk://127.0.0.1:2')"
-    assert start("python", "-c", program).exits().err.count("is read as the chroot") == 1
+    (tmp_path / "pgpass").write_bytes(b"*:*:*:app:f\xfcr")
+    program = f"import quorlock; client = quorlock.Client('postgresql://app@127.0.0.1:1/shop?passfile={tmp_path}/pgpass')"
+    assert start("python", "-c", program).exits().err.count("an entry of the password file cannot be read") == 1
 
 
 def test_an_invalid_url_leaves_no_thread(start):

@@ -150,6 +150,16 @@ def test_a_fenced_write_rejects_a_former_holder_of_the_other_version(first, seco
     assert first("client.atomic().fenced_get(name + '/stock', fence).decode()", fence=fence) == "later"
 
 
+@cases({"postgresql", "mysql", "mysql-9"})
+def test_the_record_of_the_primary_is_no_lock_and_survives_either_version(first, second, connect, peers):
+    first.acquire("lock").release()
+    second.acquire("lock").release()
+    for user in (first, second):
+        assert "" not in user("client.names()")
+    # A changed record would start the grace period, which is longer than this wait.
+    assert connect(peers["current"])("client.acquire(name, wait=3.5).release()")
+
+
 @cases(ONE_PRIMARY)
 def test_the_grace_record_is_no_lock_to_either_version(first, second, name):
     first.acquire("lock").release()

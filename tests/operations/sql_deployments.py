@@ -84,6 +84,18 @@ class PostgreSQL(Pair):
         self.primary = new
         self.start_standby(old)
 
+    def stop_replication(self):
+        """Lets the standby catch up first."""
+        position = self.members[0].sql("SELECT pg_current_wal_lsn()")
+        until(lambda: self.members[1].sql(f"SELECT pg_last_wal_replay_lsn() >= '{position}'") == "t", "the standby has caught up")
+        self.kill(1)
+
+    def promote_stale_replica(self):
+        self.kill(0)
+        self.start(1)
+        self.members[1].sql("SELECT pg_promote()")
+        self.primary = 1
+
 
 class MariaDB(Pair):
     KIND = stores.MySQL
@@ -122,6 +134,16 @@ class MariaDB(Pair):
         self.set_read_only(new, False)
         self.primary = new
         self.follow(old, position)
+
+    def stop_replication(self):
+        """Lets the replica catch up first."""
+        assert int(self.members[1].sql("SELECT {}('{}', {}, 50)".format(self.WAIT, *self.position(0)))) >= 0
+        self.members[1].sql("STOP REPLICA; RESET REPLICA ALL")
+
+    def promote_stale_replica(self):
+        self.kill(0)
+        self.set_read_only(1, False)
+        self.primary = 1
 
 
 class MySQL84(MariaDB):

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -15,6 +16,7 @@ import pytest
 import quorlock
 import redis_deployments
 import sql_deployments
+import stores
 from application import Application
 from bed import ROOT
 from databases import PASSWORD
@@ -79,6 +81,22 @@ def test_partition(event, backend, tmp_path, record_property):
 
 def test_a_slow_disk_costs_no_lease_on_etcd_3_4(request):
     check_event("Slow disk", "etcd 3.4", consensus_deployments.Etcd34, Cell(30, set()), request)
+
+
+def test_a_stalled_leader_of_etcd_3_4_revokes_no_renewed_lock(stack):
+    """When it resumes, it usually revokes the leases that have expired by its own records."""
+    deployment = stack.enter_context(contextlib.closing(consensus_deployments.Etcd34()))
+    client = stack.enter_context(quorlock.Client(deployment.url(deployment.hosts(deployment.seeds())), password=PASSWORD, wait=30))
+    leases = [client.acquire(f"job{ttl}", ttl=ttl) for ttl in range(20, 28)]
+    for _ in range(3):
+        [pid] = deployment.pids(deployment.leader())
+        stores.freeze(pid)
+        time.sleep(30)
+        os.kill(pid, signal.SIGCONT)
+        # It looks for expired leases twice a second.
+        time.sleep(3)
+        for lease in leases:
+            lease.confirm()
 
 
 @pytest.mark.parametrize("event", ["Crash and restart", "Frozen leader", "Rotated password"])

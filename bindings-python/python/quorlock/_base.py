@@ -126,7 +126,7 @@ class BaseClient(ProcessBound):
         tls_verify: Whether to verify the server's TLS certificate. By default, certificates are verified, except on
             PostgreSQL and MySQL. There, set this to True or use `sslmode=require`. A URL with `ssl_cert_reqs=none` also
             turns the default off. False lets anybody on the network path impersonate the server, and logs a warning.
-            The option has no effect with `sslmode=disable`.
+            True is invalid with `sslmode=disable`.
         username: The user to log in as. It needs no escaping, and overrides the URL's.
         password: The password. It needs no escaping, and overrides the URL's.
         password_file: A file that contains the password, such as a mounted secret. It is read again for new

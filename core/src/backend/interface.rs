@@ -170,6 +170,10 @@ pub(crate) trait Connection: Send + Sync {
     fn restarted_at(&self) -> Moment {
         Moment(0)
     }
+    /// When the server may last have lost an extension; 0 for never. Unlike [`Connection::restarted_at`], it restores no lock.
+    fn may_have_lost_writes_at(&self) -> Moment {
+        self.restarted_at()
+    }
     /// How much longer other clients may be acquiring locks on the primary that this one has replaced.
     fn old_primary_in_use_for(&self) -> Duration {
         Duration::ZERO

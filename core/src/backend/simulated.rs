@@ -4,19 +4,21 @@
 
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, demand,
+    grace_period,
 };
 use crate::backend::redis::memory::parts::{Bytes, Reply, parse_commands};
 use crate::backend::reply::{AcquireReply, Busy};
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// With `IS_CONSENSUS`, it has the traits of etcd instead of PostgreSQL's.
-pub(crate) struct Simulated<const IS_CONSENSUS: bool>(Arc<Database>, Node, Connection);
+pub(crate) struct Simulated<const IS_CONSENSUS: bool>(Arc<Database>, Node, Connection, OnceLock<Option<Instant>>);
 
 struct Connection(mpsc::UnboundedSender<(Bytes, oneshot::Sender<Vec<Bytes>>)>);
 
@@ -104,7 +106,7 @@ impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {
         let (connection, driver, _) = Connection::log_in(database, node).await?;
-        Ok((Simulated(database.clone(), node, connection), driver))
+        Ok((Simulated(database.clone(), node, connection, OnceLock::new()), driver))
     }
 
     async fn listen(&self) -> DbResult<Driver> {
@@ -112,6 +114,10 @@ impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
             self.0.backoff(self.1).attempt_optional(Connection::log_in(&self.0, self.1)).await?;
         call!(listener, "SUBSCRIBE", self.0.client())?;
         Ok(Box::pin(driver.map(|()| drop(listener))))
+    }
+
+    fn promoted_at(&self) -> Option<Instant> {
+        *self.3.get()?
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -138,7 +144,12 @@ impl<const IS_CONSENSUS: bool> DatabaseSession for Simulated<IS_CONSENSUS> {
     ) -> DbResult<AcquireReply> {
         let (Contender { key, token }, demand) = (contender, demand(contender.token));
         let queues = ticket.map_or(if leaves { -2 } else { -1 }, u64::cast_signed);
-        call!(self.2, "PING")?;
+        if IS_CONSENSUS || self.3.get().is_some() {
+            call!(self.2, "PING")?;
+        } else {
+            let age_us = number(&call!(self.2, "PROMOTION")?[0]);
+            self.3.get_or_init(|| grace_period::promoted_at(age_us.cast_signed()));
+        }
         let reply = call!(self.2, "ACQUIRE", key, token, self.window(), ttl.as_micros(), demand.weight, demand.capacity, queues; label)?;
         Ok(match reply.iter().map(|word| number(word)).collect::<Vec<_>>()[..] {
             [ahead, assigned, retry_in, was_queued] => {

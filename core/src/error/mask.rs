@@ -1,15 +1,24 @@
-//! Masks a password that a wrong separator has made part of a host, user, database or path, as in `shop&password=secret`.
+//! Finds and masks a password that a wrong separator has made part of a host, user, database or path, as in `shop&password=secret`.
 //!
-//! Such a URL is not refused, because it may work: through its other hosts, or with the password in a ZooKeeper chroot.
+//! Such a URL is refused. A message can still meet one in a file's name, or in a ZooKeeper chroot that is written with `%3D`.
 
 /// What a message shows in place of the password.
-pub(crate) const MASK: &str = "***";
+const MASK: &str = "***";
 
 /// Returns the offset after the first `password=` in `text`, in any of its usual spellings.
 pub fn password_start(text: &str) -> Option<usize> {
     let text = text.to_ascii_lowercase();
     let is_name = |before: &str| ["password", "passwd", "pass", "pwd"].iter().any(|name| before.ends_with(name));
     text.match_indices('=').find(|(at, _)| is_name(text[..*at].trim_end())).map(|(at, _)| at + 1)
+}
+
+/// Whether `text` certainly has a password. Unlike [`password_start`], this passes a word such as `bypass=`.
+pub(crate) fn has_password(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    text.match_indices('=').any(|(at, _)| {
+        let word = text[..at].trim_end().rsplit(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+        word.ends_with("password") || word.ends_with("passwd") || word == "pass" || word == "pwd"
+    })
 }
 
 /// Masks all of `value` from its password on, because a password may contain any separator.

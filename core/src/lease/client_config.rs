@@ -166,6 +166,17 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
             "does not use TLS, but certificates are configured: write ?sslmode=require, etcds:// or zookeepers://";
         return Err(Error::invalid("url", location, reason));
     }
+    let uses_network = url.nodes.iter().any(|node| matches!(node.location, Location::Tcp { .. }));
+    if settings.tls_verify == Some(true) && uses_network && !address.uses_tls() {
+        let reason = "has no certificate to verify, because the URL or PGSSLMODE turns TLS off: write ?sslmode=require, \
+            etcds:// or zookeepers://, or remove this option";
+        return Err(Error::invalid("tls_verify", true, reason));
+    }
+    if url.has_own_schema && !settings.has_own_prefix {
+        let reason = "selects a schema, but all schemas share their locks and job results: set prefix (--key-prefix) to \"lock:\" to \
+            share them, or to a value of its own for each deployment";
+        return Err(Error::invalid("url", location, reason));
+    }
     if url.tls == TlsMode::VerifyFull && settings.tls_verify == Some(false) {
         let reason = "contradicts the URL, which asks for full verification: use sslmode=require";
         return Err(Error::invalid("tls_verify", false, reason));

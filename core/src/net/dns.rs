@@ -4,7 +4,6 @@
 //! one lookup in flight at a time, which later connection attempts share.
 
 use crate::error::backend::BackendError;
-use crate::error::mask::MASK;
 use crate::runtime::sync::Locked;
 use crate::runtime::{self, resource_error};
 use std::io;
@@ -82,9 +81,6 @@ impl HostResolver {
             return Ok(vec![(ip, port).into()]);
         }
         let unresolved = |reason: &str| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {reason}"));
-        if host.ends_with(MASK) {
-            return Err(unresolved("the URL has a password here; check the separator before it"));
-        }
         let Lookup { started, mut answer } = self.shared_lookup(host, port);
         let answer = match timeout(wait, answer.wait_for(Option::is_some)).await {
             Ok(Ok(answer)) => answer.clone().unwrap_or(Ok(Vec::new())),
@@ -245,14 +241,6 @@ mod tests {
             resolver.record_outcome(first, true);
             resolver.record_replica(first);
             assert_eq!(answer(&resolver).await.unwrap()[0], expected);
-        }
-    }
-
-    #[tokio::test]
-    async fn a_masked_host_is_not_looked_up() {
-        let resolver = HostResolver::new(|_, _| Ok(addresses(&["127.0.0.1:7"])));
-        for host in ["a;password=***", "***"] {
-            assert!(resolver.addresses(host, 7).await.unwrap_err().cause.contains("check the separator"));
         }
     }
 

@@ -1,8 +1,8 @@
 //! Statements that MySQL and MariaDB need around a transaction that a binding begins itself.
 
 /// Fails with [`TRANSACTION_STARTED`] if the connection is in a transaction that has begun or has used a table. Drivers do not notice one
-/// that has only read, and BEGIN would silently commit it.
-pub const TRANSACTION_PROBE: &str = "SET TRANSACTION READ WRITE";
+/// that has only read, and BEGIN would silently commit it. Only TiDB runs the comment: its snapshot would precede the claim.
+pub const TRANSACTION_PROBE: &str = "SET TRANSACTION /*T! ISOLATION LEVEL READ COMMITTED, */ READ WRITE";
 
 /// The error number with which [`TRANSACTION_PROBE`] fails in a transaction.
 pub const TRANSACTION_STARTED: &str = "1568";

@@ -3,7 +3,6 @@
 import time
 
 import pytest
-from databases import HOST
 from programs import eventually
 from shared_fixtures import on_backends
 
@@ -13,12 +12,13 @@ FROZEN = "login-delay=600000"
 
 
 @pytest.fixture
-def holder_with(bed, server, connect_with_defaults):
+def holder_with(bed, start_server, connect_with_defaults):
     """Returns the lease of a client whose URL has this many members."""
 
     def holder_with(members):
-        address = f"{HOST}:{server.port}"
-        hosts = [bed.ask("proxy", address).removeprefix("redis://") for _ in range(members)]
+        # A standalone server is refused under several addresses.
+        server = start_server(members=members)
+        address, hosts = ",".join(server.hosts), [bed.ask("proxy", server.hosts[0]).removeprefix("redis://") for _ in range(members)]
         return connect_with_defaults(server.url.replace(address, ",".join(hosts))).acquire("job", ttl=120, wait=30)
 
     return holder_with

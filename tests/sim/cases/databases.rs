@@ -121,6 +121,72 @@ fn a_lease_moves_to_the_other_host_after_a_failover() {
     });
 }
 
+/// Promotes a replica that lacks the lock. Returns its holder, and another client.
+async fn lossy_promotion() -> ((Process, quorlock::Lease), Process) {
+    let rival = client().await;
+    release(&rival.lock("earlier").acquire().await.unwrap()).await;
+    advance(secs(1)).await;
+    server(0).stall_copies(FOREVER);
+    let held = holder().await;
+    advance(ms(50)).await;
+    server(0).fail_over();
+    assert!(!server(1).has("lock:{a}"));
+    (held, rival)
+}
+
+#[test]
+fn after_a_promotion_the_holder_is_notified_before_a_rival_gets_the_lock() {
+    database_cases([Hosts, Name, Proxy], async || {
+        let ((_holder, held), rival) = lossy_promotion().await;
+        let next = rival.spawn(rival.lock("a").try_acquire());
+        advance(ms(2_500)).await;
+        assert!(!held.held());
+        let lease = takes(1_500..=1_600, next).await.unwrap().unwrap();
+        assert!(lease.remaining() > secs(29));
+        takes(0..=10, rival.lock("b").acquire()).await.unwrap();
+    });
+}
+
+#[test]
+fn a_wait_that_is_shorter_than_the_grace_period_names_the_promotion_and_takes_nothing() {
+    database_cases([Hosts], async || {
+        let (_held, rival) = lossy_promotion().await;
+        let short = rival.spawn(rival.lock("b").wait(secs(1)).acquire());
+        advance(ms(500)).await;
+        let other = client().await;
+        let single = other.spawn(other.lock("b").try_acquire());
+        let error = short.await.unwrap_err();
+        assert!(error.kind() == Unavailable && error.to_string().contains("promotion"), "{error}");
+        assert!(single.await.unwrap().is_some());
+    });
+}
+
+#[test]
+fn a_short_ttl_halves_the_grace_period_and_starts_after_it() {
+    database_cases([Hosts], async || {
+        let (_held, rival) = lossy_promotion().await;
+        let lease = takes(500..=550, rival.lock("b").ttl(secs(1)).try_acquire()).await.unwrap().unwrap();
+        advance(secs(5)).await;
+        assert!(lease.held());
+    });
+}
+
+#[test]
+fn an_extension_that_a_promotion_has_lost_is_repeated() {
+    database_cases([Hosts], async || {
+        let client = client().await;
+        let lease = client.lock("a").renew(false).acquire().await.unwrap();
+        advance(secs(5)).await;
+        server(0).stall_copies(FOREVER);
+        lease.extend(Some(secs(600))).await.unwrap();
+        server(0).fail_over();
+        advance(secs(60)).await;
+        assert!(lease.held() && server(1).has("lock:{a}"));
+        let rival = unconnected_client(|it| it);
+        assert!(rival.spawn(rival.lock("a").try_acquire()).await.unwrap().is_none());
+    });
+}
+
 #[test]
 fn a_slow_member_that_answers_keeps_the_lease_alive() {
     database_cases([Consensus], async || {

@@ -26,10 +26,12 @@ fn an_idle_client_of_a_database_only_renews_its_registration() {
 #[test]
 fn a_holder_logs_in_to_a_sql_server_at_most_12_times_an_hour() {
     for (database, most_logins) in [(Sql, 12), (Hosts, 12), (Name, 12), (Proxy, 12), (Consensus, 0)] {
+        // A SQL server is probed every 2 s.
+        let most_requests = if database == Consensus { 630 } else { 2_200 };
         database_cases([database], async || {
             let (_client, _lease) = holder().await;
             let (logins, requests) = cost_of_an_hour().await;
-            assert!(logins <= most_logins && requests <= 630, "{logins} logins, {requests} requests");
+            assert!(logins <= most_logins && requests <= most_requests, "{logins} logins, {requests} requests");
         });
     }
 }

@@ -47,7 +47,7 @@ impl World {
     pub fn serve_database(&mut self, id: usize, request: &[Bytes]) {
         let (node, process, name) = (self.connections[id].node, self.connections[id].process, &*text(&request[0]));
         let (server, is_login) = (&self.nodes[node], name == "LOGIN");
-        let needs_primary = is_login || name == "IDENTIFY" || is_write(&request[0]);
+        let needs_primary = is_login || name == "IDENTIFY" || name == "PROMOTION" || is_write(&request[0]);
         let (status, reply) = if is_login && now() < self.machines[process].rejected[node] {
             ("REFUSED", words(["password authentication failed"]))
         } else if now() < server.loading_until {
@@ -83,6 +83,17 @@ impl World {
         match name {
             "LOGIN" | "IDENTIFY" => words([self.run_id(node)]),
             "PING" => Vec::new(),
+            // Returns the time since a client first found this node in the place of another.
+            "PROMOTION" => {
+                let stored = table::read(space, b"").map(|record| text(&record));
+                let since = match stored.as_ref().and_then(|record| record.split_once(' ')) {
+                    Some((primary, since)) if primary == node.to_string() => number(since.as_bytes()),
+                    Some(_) => space.now_us,
+                    None => 0,
+                };
+                table::write(space, b"", format!("{node} {since}").as_bytes(), Us::MAX / 2);
+                words([(space.now_us - since).abs()])
+            }
             "SUBSCRIBE" => {
                 self.connections[id].listens_for = Some(text(&args[0]));
                 self.record_event(Event::Subscribed { process, connection: id });

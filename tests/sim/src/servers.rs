@@ -392,6 +392,7 @@ impl World {
             let expected = [&expected[..], &[":queue:label", ":data:"]].concat();
             left.retain(|key| match key.rsplit(':').next() {
                 Some("rw" | "semaphore") => !self.lock(node, key.as_bytes()).holders.is_empty(),
+                Some("") if key.is_empty() => false, // A database's record of its primary.
                 _ => !expected.iter().any(|part| key.contains(part)),
             });
             if self.is_primary(node) && !left.is_empty() {

@@ -2,7 +2,7 @@
 
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock_tests::{Port, Sentinels, Server, events, ms, options_for_ttl};
+use quorlock_tests::{Sentinels, Server, ms, options_for_ttl};
 
 /// Contains every character that has a special meaning in a URL.
 const PASSWORD: &str = "ge/he?im#%@:+=& x";
@@ -34,49 +34,20 @@ fn a_sentinel_primary_may_have_a_numeric_name() {
     assert!(server.exists("lock:{a}"));
 }
 
-/// A masked host is never looked up.
 #[test]
-fn a_password_after_a_wrong_separator_is_in_no_error_or_event() {
-    let server = Server::start();
-    let sentinels = Sentinels::watch(&server, 1, &[]);
-    for (url, shown, cause) in [
-        (
-            "redis://127.0.0.1;password=gehe,heim".to_owned(),
-            "127.0.0.1;password=***:6379, ***:6379".to_owned(),
-            "check the separator",
-        ),
-        (
-            format!("{};password=gehe,heim", sentinels.url()),
-            format!("mymaster;password=*** ({})", sentinels.hosts()),
-            "no primary called",
-        ),
+fn a_url_that_cannot_mean_what_it_says_is_refused_without_its_password() {
+    for (url, cause) in [
+        ("redis://127.0.0.1;password=gehe,heim", "check the separator"),
+        ("redis+sentinel://127.0.0.1/mymaster;password=gehe,heim", "check the separator"),
+        ("zookeeper://127.0.0.1:1,ZOOKEEPER://127.0.0.1:2", "repeats its scheme"),
+        ("postgresql://app:geheim@127.0.0.1/shop?currentSchema=staging", "--key-prefix"),
     ] {
-        events("server", &shown);
-        let client = Client::new(url).unwrap();
-        quorlock_tests::eventually(cause, || {
-            let error = client.lock("a").try_acquire().err().unwrap();
-            let all = format!("{client:?} {error} {error:?} {:?}", events("server", &shown));
-            assert!(all.contains(&shown) && !all.contains("gehe") && !all.contains("heim"), "{all}");
-            all.contains(cause)
-        });
+        let error = Client::new(url).err().unwrap();
+        let all = format!("{error} {error:?}");
+        assert!(error.kind() == ErrorKind::Invalid && all.contains(cause) && !all.contains("heim"), "{all}");
     }
-}
-
-/// The clients are never used, so they look up no host.
-#[test]
-fn a_repeated_zookeeper_scheme_is_accepted_with_a_warning() {
-    let first = Port::reserve();
-    let first = first.address;
-    let warnings = |hosts: String| events("server", &format!("zookeeper://{hosts}")).len();
-    for (second, shown, expected) in [
-        ("127.0.0.1:2/apps/shop:eu", "127.0.0.1:2", 0),
-        ("127.0.0.1:2?application_name=a,zk://b", "127.0.0.1:2", 0),
-        ("zk://127.0.0.1:2", "zk:2181", 1),
-        ("ZOOKEEPER://127.0.0.1:2", "zookeeper:2181", 1),
-    ] {
-        assert_eq!(warnings(format!("{first}, {shown}")), 0);
-        Client::new(format!("zookeeper://{first},{second}")).unwrap();
-        assert_eq!(warnings(format!("{first}, {shown}")), expected, "{second}");
+    for hosts in ["127.0.0.1:1,127.0.0.1:2/apps/shop:eu", "127.0.0.1:1?application_name=a,zk://b"] {
+        Client::new(format!("zookeeper://{hosts}")).unwrap();
     }
 }
 

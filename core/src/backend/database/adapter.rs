@@ -1,6 +1,7 @@
 //! Implements [`Backend`] for any [`DatabaseSession`]. A request becomes one or a few of the session's operations.
 
 use super::executor::{Body, Executor, Job, Operation, Priority};
+use super::grace_period::{self, GracePeriod};
 use super::session::whole_ms;
 use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, Snapshot, demand};
 use crate::backend::capability::Kind;
@@ -21,12 +22,13 @@ use crate::backend::token::NO_CLIENT;
 use crate::backend::traffic::Traffic;
 use crate::error::backend::BackendError;
 use crate::net::{endpoint::Endpoint, risks::Check};
-use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::sync::Locked;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::{FutureExt, TryFutureExt};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
 
 /// How many locks one operation reads. They share its timeout.
 const LOCKS_PER_READ: usize = 64;
@@ -88,18 +90,33 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         // A woken reader or permit may enter together with the waiters ahead of it.
         let may_follow = ticket.is_some() && !(request.is_claim && request.keys.mode.max_holders() > 1);
         let observer = self.0.database.setup.observer.clone();
-        self.run(operation, move |session, op| async move {
+        let (grace, began, executor) = (GracePeriod::of(request), Instant::now(), self.0.clone());
+        let response = self.run(operation, move |session, op| async move {
+            // Nothing is taken for a caller that cannot get it, because others would find the lock busy.
+            grace.end(&**session)?;
             // In a burst, the line has changed by the time that the operation runs.
             let follows = may_follow && observer.follows(0, &op.token);
             let is_new = joins && !op.resent;
             let attempt =
                 Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows, is_new, leaves };
-            match session.acquire(attempt).await? {
-                AcquireReply::Granted { fence, .. } if fence > MAX_FENCE => {
-                    session.release(op.contender(), Duration::ZERO).await?;
-                    Err(fence_exhausted(&op.key))
+            let reply = session.acquire(attempt).await?;
+            let end = match reply {
+                AcquireReply::Granted { fence, .. } if fence > MAX_FENCE => Err(fence_exhausted(&op.key)),
+                AcquireReply::Granted { .. } => grace.end(&**session),
+                AcquireReply::Busy(_) => Ok(None),
+            };
+            if end.is_err() {
+                session.release(op.contender(), Duration::ZERO).await?;
+            }
+            Ok((reply, end?.map(|end| (end, op))))
+        });
+        Box::pin(async move {
+            match response.await? {
+                (AcquireReply::Granted { fence, .. }, Some((end, op))) => {
+                    let started = Box::pin(start_late(executor, op, ttl, end)).await?;
+                    Ok(AcquireReply::Granted { fence, held_back: started - began })
                 }
-                reply => Ok(reply),
+                (reply, _) => Ok(reply),
             }
         })
     }
@@ -353,6 +370,10 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
         self.0.connector.supervisor.current().is_some_and(|session| session.lacks_schema())
     }
 
+    fn may_have_lost_writes_at(&self) -> Moment {
+        if S::HAS_EQUAL_NODES { Moment(0) } else { self.0.database.changed_at() }
+    }
+
     fn awaits_late_reply(&self) -> bool {
         self.0.late_calls.count() > 0
     }
@@ -369,6 +390,28 @@ impl<S: DatabaseSession> Connection for Adapter<S> {
 
     fn close(&self) {
         self.0.clone().close();
+    }
+}
+
+/// Waits for the `end` of the grace period, and renews the grant of `operation`. Returns when its TTL starts.
+async fn start_late<S: DatabaseSession>(
+    executor: Arc<Executor<S>>,
+    operation: Operation,
+    ttl: Duration,
+    end: Instant,
+) -> DbResult<Instant> {
+    sleep_until(end).await;
+    let operation = Operation { priority: Priority::Renewal(ttl), accepts_late_result: false, ..operation };
+    let (job, started) = (
+        Job::<S>::new(operation, move |session, op| async move { session.extend(op.contender(), ttl, 0).await }),
+        Instant::now(),
+    );
+    match executor.run_uncounted(job).await {
+        Ok(true) => Ok(started),
+        Ok(false) => {
+            Err(grace_period::failure("the grant was lost during the grace period after a promotion or restart"))
+        }
+        Err(error) => Err(BackendError { maybe_applied: true, ..error }),
     }
 }
 

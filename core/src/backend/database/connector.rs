@@ -219,7 +219,7 @@ impl<S: DatabaseSession> Transport for Logins<'_, S> {
         this.move_watch.end_lookup();
         this.subscriptions.connection_lost();
         // The next connection may lead to a server that lacks this client's locks, so the leases check theirs now.
-        database.setup.observer.server_changed();
+        database.server_changed();
         // A node that only closed an idle connection is tried first again.
         let is_suspect = since.elapsed() <= AFTER_FAILURE.longest || session.timed_out.get() == Some(&true);
         self.previous = Some(Previous { node, is_suspect });

@@ -9,6 +9,7 @@ use crate::runtime::{backoff::Backoff, sync::Locked};
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -25,6 +26,8 @@ const OPTIONAL_AFTER_FAILURE: Duration = Duration::from_secs(2);
 pub(crate) struct LoginBackoff {
     in_progress: tokio::sync::Mutex<()>,
     last: Mutex<Option<FailedLogin>>,
+    /// Whether a SQL server has answered during the current login.
+    is_answering: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -49,6 +52,14 @@ impl FailedLogin {
 }
 
 impl LoginBackoff {
+    pub(crate) fn mark_answering(&self) {
+        self.is_answering.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_answering(&self) -> bool {
+        self.is_answering.load(Ordering::Relaxed)
+    }
+
     /// When the next login may begin.
     pub(super) fn retry_at(&self) -> Instant {
         self.last.locked().as_ref().map_or_else(Instant::now, |last| last.retry_at)
@@ -94,6 +105,7 @@ impl LoginBackoff {
         if let Some(last) = previous.as_ref().filter(|last| retry_at(last) > Instant::now()) {
             return Err(last.error.clone());
         }
+        self.is_answering.store(false, Ordering::Relaxed);
         // The drivers panic on some malformed handshakes.
         let error = match timeout(LOGIN_TIMEOUT, AssertUnwindSafe(Box::pin(login)).catch_unwind()).await {
             Ok(Ok(Ok(connection))) => {

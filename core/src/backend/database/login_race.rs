@@ -2,16 +2,21 @@
 
 use super::login_backoff::AFTER_FAILURE;
 use super::nodes::Candidate;
-use super::{Database, DatabaseSession, Driver, Node};
+use super::{Database, DatabaseSession, DbResult, Driver, Node, ignore_server_error};
 use crate::error::backend::BackendError;
+use crate::net::risks::Check;
 use crate::net::tcp::{self, ATTEMPT_DELAY};
 use crate::runtime::rng::{Rng, SystemRng};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+
+/// How long a SQL server that has answered may take to log in, before the next host is tried. That host may be writable too.
+const ANSWERING_TURN: Duration = Duration::from_millis(1500);
 
 /// The node of the previous connection.
 #[derive(Clone, Copy)]
@@ -44,12 +49,24 @@ pub(super) async fn log_in<S: DatabaseSession>(
         }
         let login = async {
             lookup.clone()?;
-            S::connect(database, node).await
+            let (session, driver) = S::connect(database, node).await?;
+            if let Err(error) = check_one_cluster(database, &session, node).await {
+                session.close().await;
+                return Err(error);
+            }
+            Ok((session, driver))
         };
         (backoff.attempt(login).await, (node, lookup), is_retry)
     };
     let (mut in_flight, mut failures, mut unfailed) = (FuturesUnordered::new(), BTreeMap::new(), untried.len());
     while unfailed > 0 || !lookups.is_empty() {
+        let started = untried.front().map(|(node, _)| database.backoff(*node));
+        let turn = async {
+            sleep(ATTEMPT_DELAY).await;
+            if started.is_some_and(|backoff| backoff.is_answering()) {
+                sleep(ANSWERING_TURN - ATTEMPT_DELAY).await;
+            }
+        };
         in_flight.extend(untried.pop_front().map(|candidate| attempt(candidate, false)));
         tokio::select! {
             Some((result, candidate, is_retry)) = in_flight.next() => match result {
@@ -65,13 +82,42 @@ pub(super) async fn log_in<S: DatabaseSession>(
                 unfailed += resolved.len();
                 untried.extend(resolved);
             }
-            () = sleep(ATTEMPT_DELAY), if !untried.is_empty() => {}
+            () = turn, if !untried.is_empty() => {}
             () = password_replaced(database) => {}
         }
     }
     let failures: Vec<_> = failures.into_iter().collect();
     let retry_at = failures.iter().map(|(node, _)| database.backoff(*node).retry_at()).min();
     Err(AllFailed { error: combine(database, &failures, previous), retry_at: retry_at.unwrap_or_else(Instant::now) })
+}
+
+/// Refuses a server that is its cluster's only member, if another host of the URL serves requests too. Each would grant the same lock.
+///
+/// Being alone is not enough: after a disaster, a URL lists members that are gone. Cluster IDs do not help either, because two etcd
+/// servers with the default settings have the same.
+async fn check_one_cluster<S: DatabaseSession>(database: &Arc<Database>, session: &S, node: Node) -> DbResult<()> {
+    if database.url.nodes.len() == 1 || database.has_several_members.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    if !ignore_server_error(session.is_alone().await)? {
+        // While a later login asks again, the next one could take over its ZooKeeper session.
+        database.has_several_members.store(true, Ordering::Relaxed);
+        return Ok(());
+    }
+    let examine = |host| async move {
+        let nodes = database.nodes.resolve(&database.url, host).await.into_iter();
+        S::examine_nodes(database, nodes.filter(|(_, lookup)| lookup.is_ok()).map(|(node, _)| node).collect()).await
+    };
+    let others: FuturesUnordered<_> =
+        (0..database.url.nodes.len()).filter(|host| *host != node.host).map(examine).collect();
+    let findings = others.take_until(sleep(2 * ATTEMPT_DELAY)).concat().await;
+    if findings.iter().any(|it| it.check == Check::Reachable && it.is_known && it.risk.is_none()) {
+        return Err(BackendError::refused(
+            "this server has no other member, but another host of the URL answers too: list a single server once, or join the \
+             servers into one cluster",
+        ));
+    }
+    Ok(())
 }
 
 /// Waits until a rejected password has been replaced, and then ends all backoffs. Cancel safe.

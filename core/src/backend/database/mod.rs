@@ -9,6 +9,7 @@ mod call_timeout;
 pub(super) mod cancellation;
 mod connector;
 mod executor;
+pub(super) mod grace_period;
 mod login_backoff;
 mod login_race;
 mod move_watch;

@@ -5,6 +5,7 @@
 //! logins. An idle client makes no checks, so that it does not keep a serverless database awake. Its next acquire waits briefly for a
 //! lookup instead, as does that of a process that was frozen.
 
+use super::grace_period::PROBE_INTERVAL;
 use super::login_race::password_replaced;
 use super::nodes::Candidate;
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, LOGIN_TIMEOUT, Node};
@@ -177,15 +178,17 @@ impl<S: DatabaseSession> Checks<'_, S> {
     async fn watch_pooler(&self) {
         let (observer, mut last) = (&self.database.setup.observer, None);
         loop {
-            sleep(Policy::PROMPT.next_interval()).await;
+            sleep(PROBE_INTERVAL).await;
             if !observer.holds_leases() {
                 continue;
             }
             match timeout(self.database.abandon_after(), self.session.server_id()).await {
                 Ok(Ok(id)) if id != last => {
                     last = id;
-                    observer.server_changed();
+                    self.database.server_changed();
                 }
+                // If the machine has vanished, the leases' own requests find the next one.
+                Err(_) => self.database.server_changed(),
                 Ok(Err(error)) if error.code.is_empty() => return,
                 _ => {}
             }

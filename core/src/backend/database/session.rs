@@ -13,6 +13,7 @@ use crate::net::risks::Check;
 use futures_util::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Drives a connection's I/O, and completes when the connection ends.
 pub(crate) type Driver = BoxFuture<'static, ()>;
@@ -146,6 +147,15 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Delivers notifications to waiters while the returned driver runs. After a permanent error, waiters poll instead.
     fn listen(&self) -> impl DbFuture<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }
+    }
+    /// Whether the server reports that it is its cluster's only member.
+    fn is_alone(&self) -> impl DbFuture<bool> {
+        async { Ok(false) }
+    }
+    /// When a client first found this server in the place of another, which starts the [grace period](super::grace_period). It is known
+    /// once an acquire has been answered.
+    fn promoted_at(&self) -> Option<Instant> {
+        None
     }
     /// Returns what distinguishes this connection's server from any other, including its copies. `None` if all nodes are equal.
     fn server_id(&self) -> impl DbFuture<Option<String>> {

@@ -12,10 +12,12 @@ use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
 use crate::net::url::{Address, DatabaseUrl, Location, TlsMode};
 use crate::options::Role;
+use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::{events, sys};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
@@ -34,6 +36,10 @@ pub(crate) struct Database {
     pub(super) timeout: CallTimeout,
     pub endpoint: Endpoint,
     pub setup: Setup,
+    pub warned_of_plain_text: AtomicBool,
+    pub(super) has_several_members: AtomicBool,
+    /// When the connection may last have moved to another server, as a [`Moment`].
+    changed_at: AtomicU64,
     backend_state: std::sync::OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
 }
 
@@ -43,7 +49,28 @@ impl Database {
             unreachable!("the URL selects the backend")
         };
         let (nodes, timeout) = (Nodes::new(&url), CallTimeout::new(&setup.settings));
-        Arc::new(Database { nodes, timeout, url: *url, endpoint, setup, backend_state: Default::default() })
+        let (warned_of_plain_text, has_several_members, changed_at, backend_state) = Default::default();
+        Arc::new(Database {
+            nodes,
+            timeout,
+            url: *url,
+            endpoint,
+            setup,
+            warned_of_plain_text,
+            has_several_members,
+            changed_at,
+            backend_state,
+        })
+    }
+
+    /// Makes the leases check that the server has their locks and their last extensions.
+    pub(crate) fn server_changed(&self) {
+        self.changed_at.store(SystemClock.now().0, Ordering::Release);
+        self.setup.observer.server_changed();
+    }
+
+    pub(super) fn changed_at(&self) -> Moment {
+        Moment(self.changed_at.load(Ordering::Acquire))
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -163,20 +190,30 @@ impl Database {
         }
     }
 
-    /// Does the TLS handshake. `protocol` is the name for ALPN.
+    /// Does the TLS handshake. `protocol` is the name for ALPN. A failure never leads to plain text, which would expose the password.
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
     pub(crate) async fn encrypt(&self, node: Node, stream: Stream, protocol: Option<&str>) -> DbResult<Stream> {
+        let is_optional = self.tls_mode(node) < TlsMode::Require;
         let error = match () {
             #[cfg(feature = "_tls")]
             () if self.endpoint.tls.is_some() => match self.handshake(node, stream, protocol).await {
                 Ok(stream) => return Ok(stream),
-                Err(error) => {
-                    self.tls_refusal(node, &error).unwrap_or_else(|| BackendError::not_sent(format!("TLS: {error}")))
-                }
+                Err(error) => self.tls_refusal(node, &error).unwrap_or_else(|| match error.kind() {
+                    // This is an alert or a corrupt message, unlike a reset.
+                    io::ErrorKind::InvalidData if is_optional => BackendError::refused(format!(
+                        "the TLS handshake failed ({error}): give the server TLS 1.2, ECDHE with GCM, and an RSA, P-256 or P-384 key, or write \
+                         sslmode=disable"
+                    )),
+                    _ if crate::net::tls::is_handshake_failure(&error) => BackendError::refused(
+                        "the server rejected the TLS handshake: it may require client_cert and client_key, or have no cipher in common",
+                    ),
+                    _ => BackendError::not_sent(format!("TLS: {error}")),
+                }),
             },
             () => BackendError::refused("this build has no TLS"),
         };
-        Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..error })
+        // Where TLS is required, the code only selects the advice.
+        Err(if is_optional { error } else { BackendError { code: TRY_OTHER_TRANSPORT.into(), ..error } })
     }
 
     #[cfg(feature = "_tls")]

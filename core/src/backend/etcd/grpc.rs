@@ -232,6 +232,12 @@ impl Grpc {
         Ok(list.members.len())
     }
 
+    /// A gRPC proxy lists only itself, without an ID.
+    pub(super) async fn is_alone(&self) -> DbResult<bool> {
+        let list: messages::MemberListResponse = self.transport.call("Cluster/MemberList", Empty {}).await?;
+        Ok(matches!(&list.members[..], [only] if only.id != 0))
+    }
+
     /// Creates or renews the lease with this ID, so that it lasts for at least `ttl`. Returns the ID.
     pub(super) async fn grant(&self, lease: u64, ttl: Duration) -> DbResult<u64> {
         match self.request_lease(lease, ttl).await {

@@ -255,7 +255,13 @@ pub(super) struct LeaseTimeToLiveResponse {
 #[derive(Message)]
 pub(super) struct MemberListResponse {
     #[prost(message, repeated, tag = "2")]
-    pub members: Vec<Empty>,
+    pub members: Vec<Member>,
+}
+
+#[derive(Message)]
+pub(super) struct Member {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
 }
 
 #[derive(Message)]

@@ -108,6 +108,10 @@ impl DatabaseSession for Etcd {
         examine::examine_members(database, nodes).await
     }
 
+    async fn is_alone(&self) -> DbResult<bool> {
+        self.grpc.is_alone().await
+    }
+
     fn expect_acquire(database: &Database, ttl: Duration) {
         database.state::<Shared>().leases.locked().expected_ttl = Some(ttl);
     }

@@ -52,6 +52,7 @@ pub(super) struct Authentication<'a> {
     pub uses_tls: bool,
     pub requires_tls: bool,
     pub is_socket: bool,
+    pub may_request_key: bool,
 }
 
 impl Authentication<'_> {
@@ -64,7 +65,7 @@ impl Authentication<'_> {
             }
             // Unlike `caching_sha2_password`, this plugin expects RSA on a Unix socket.
             Plugin::Sha256 if self.uses_tls || self.password.is_empty() => self.terminated_password(),
-            Plugin::Sha256 => vec![SHA256_REQUEST_KEY],
+            Plugin::Sha256 => self.request_key(SHA256_REQUEST_KEY)?,
             Plugin::Cleartext if self.requires_tls || self.is_socket => self.terminated_password(),
             Plugin::Cleartext => {
                 let cause = "the server asks for the password in clear text";
@@ -98,13 +99,21 @@ impl Authentication<'_> {
                 (FULL_AUTH_NEEDED, Plugin::CachingSha2) if self.uses_tls || self.is_socket => {
                     self.terminated_password()
                 }
-                (FULL_AUTH_NEEDED, Plugin::CachingSha2) => vec![CACHING_SHA2_REQUEST_KEY],
-                ([1, public_key @ ..], Plugin::CachingSha2 | Plugin::Sha256) => self.encrypted_password(public_key)?,
+                (FULL_AUTH_NEEDED, Plugin::CachingSha2) => self.request_key(CACHING_SHA2_REQUEST_KEY)?,
+                ([1, public_key @ ..], Plugin::CachingSha2 | Plugin::Sha256) if self.may_request_key => {
+                    self.encrypted_password(public_key)?
+                }
                 _ => return Err(malformed()),
             };
             wire.send(&response).await?;
         }
         Err(malformed())
+    }
+
+    fn request_key(&self, request: u8) -> Result<Vec<u8>, Error> {
+        let cause = "without TLS, the login needs the server's RSA key, but the URL has allowPublicKeyRetrieval=false: write \
+            sslmode=require, or remove that parameter";
+        if self.may_request_key { Ok(vec![request]) } else { Err(Error::Refused(cause.into())) }
     }
 
     fn nonce<const N: usize>(&self) -> Result<&[u8; N], Error> {
@@ -191,6 +200,7 @@ mod tests {
             uses_tls: false,
             requires_tls: false,
             is_socket: false,
+            may_request_key: false,
         };
         let Ok(response) = login.sign_with_salt(&[b"P\x04", &[7; 18][..]].concat()) else { panic!("refused") };
         let (own_nonce, signature) = response.split_at(32);

@@ -30,7 +30,7 @@ const FORGETS: Risk = Risk::new(
 .fenced();
 const FAILOVER_LOSES: Risk = Risk::new(
     Check::Replication,
-    "a failover can promote a replica that lacks a lock, which admits a second holder",
+    "a failover can promote a replica that lacks a lock, which admits a second holder if the first is paused, cut off or ignores its loss",
     MOVE_TO_A_QUORUM,
     COST_OF_MOVING,
 )

@@ -2,7 +2,9 @@
 //! Several statements share a query only on a direct connection, because a proxy may route a batch by its first statement.
 
 use super::errors::is_retryable;
+use super::identity::{self, Identity};
 use super::login::login;
+use super::record::Record;
 use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation;
 use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
@@ -34,8 +36,12 @@ pub(super) struct Connection {
     retry_window: Duration,
     /// The SET statement, until it has been sent.
     settings: Option<String>,
-    /// Idempotent writes to send before the next statement. Their errors are ignored.
+    /// Idempotent writes and [`Record::query`], to send before the next statement. Their errors are ignored.
     pub piggybacked: Vec<String>,
+    /// The version row, until the pool has taken it.
+    pub record: Option<Record>,
+    /// `None` if the server does not report it.
+    pub identity: Option<Identity>,
 }
 
 /// Returns a hexadecimal SQL literal.
@@ -58,9 +64,9 @@ impl Connection {
         let mut connection = Connection::log_in(database, node, "").await?;
         // This must not read the table itself, which may be locked, because the lock timeouts are not set yet.
         let is_ready = format!("{HAS_TABLE} AND {is_idle}");
-        let is_ready = match connection.probe(&is_ready).await {
+        let is_ready = match connection.probe(&format!("{is_ready}, {}", identity::COLUMNS)).await {
             // The process list may be unreadable, and a proxy may refuse information_schema.
-            Err(_) if connection.wire.ready => connection.probe("FALSE").await,
+            Err(_) if connection.wire.ready => connection.identify().await,
             outcome => outcome,
         }?;
         Ok((connection, is_ready))
@@ -76,7 +82,7 @@ impl Connection {
     ) -> DbResult<Connection> {
         let open = async {
             let mut connection = Connection { is_direct, ..Connection::log_in(database, node, settings).await? };
-            connection.probe("FALSE").await?;
+            connection.identify().await?;
             connection.send_pending().await.map(|()| connection)
         };
         database.backoff(node).attempt_optional(open).await
@@ -103,10 +109,21 @@ impl Connection {
             retry_window: database.call_timeout() / 2,
             settings,
             piggybacked: Vec::new(),
+            record: None,
+            identity: None,
         })
     }
 
-    /// Finds out what kind of server this is, and fails if it is read-only. Returns the value of the SQL condition `extra`.
+    /// Probes without a condition, and also works on a server that rejects the identity's columns.
+    async fn identify(&mut self) -> DbResult<bool> {
+        match self.probe(&format!("FALSE, {}", identity::COLUMNS)).await {
+            Err(error) if self.wire.ready && !error.code.is_empty() => self.probe("FALSE").await,
+            outcome => outcome,
+        }
+    }
+
+    /// Finds out what kind of server this is, and fails if it is read-only. Returns the value of the SQL condition `extra`, which the
+    /// identity's columns may follow.
     async fn probe(&mut self, extra: &str) -> DbResult<bool> {
         let id = self.id;
         let facts = format!(
@@ -115,6 +132,7 @@ impl Connection {
         let facts = if self.is_direct { self.send(&facts).await? } else { self.wire.query(&facts).await? }.rows;
         check_writable(facts.first(), 0)?;
         (self.is_direct, self.replicates_statements) = (facts[0].is_true(1), facts[0].is_true(2));
+        self.identity = Identity::parse(&facts[0], 4);
         Ok(facts[0].is_true(3))
     }
 
@@ -138,7 +156,8 @@ impl Connection {
         }
         for write in std::mem::take(&mut self.piggybacked) {
             let outcome = self.wire.query(&format!("{}{write}", self.tag)).await;
-            ignore_server_error(outcome.map(drop).map_err(BackendError::from))?;
+            let rows = ignore_server_error(outcome.map_err(BackendError::from))?.rows;
+            self.record = Record::parse(&rows).or(self.record);
         }
         Ok(())
     }
@@ -149,7 +168,9 @@ impl Connection {
         let pending: Vec<_> = self.settings.iter().cloned().chain(writes).collect();
         if !pending.is_empty() && self.is_direct && self.wire.supports_batches {
             let batch = format!("{}; {statement}", pending.join("; "));
-            if let Some(outcome) = self.wire.batch(&batch, pending.len()).await.transpose() {
+            let mut rows = Vec::new();
+            if let Some(outcome) = self.wire.batch(&batch, pending.len(), &mut rows).await.transpose() {
+                self.record = Record::parse(&rows);
                 (self.settings, self.piggybacked) = (None, Vec::new());
                 return Ok(outcome?);
             }

@@ -7,9 +7,11 @@ use crate::backend::database::{Database, DbResult, Node, TRY_OTHER_TRANSPORT, no
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::{Location, TlsMode};
+use crate::runtime::events;
 use mysql_common::constants::CapabilityFlags as Flags;
 use mysql_common::packets::{AuthPlugin, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
+use std::sync::atomic::Ordering;
 
 const BATCHES: Flags = Flags::CLIENT_MULTI_STATEMENTS.union(Flags::CLIENT_MULTI_RESULTS);
 const CAPABILITIES: Flags = Flags::CLIENT_PROTOCOL_41
@@ -28,6 +30,8 @@ const SERVER_VERSION: (u16, u16, u16) = (5, 5, 3);
 /// The server's first packet. It is parsed here, because the parser of `mysql_common` can panic.
 struct Greeting {
     session_id: u32,
+    /// Oracle's builds of MySQL 5.7 offer only ciphers that rustls lacks.
+    has_old_tls: bool,
     capabilities: Flags,
     nonce: Vec<u8>,
     default_plugin: Option<Plugin>,
@@ -36,12 +40,17 @@ struct Greeting {
 impl Greeting {
     fn parse(packet: &[u8]) -> Option<Greeting> {
         let [9 | 10, rest @ ..] = packet else { return None };
-        let (_version, rest) = split_at_nul(rest)?;
+        let (version, rest) = split_at_nul(rest)?;
         let (session_id, rest) = rest.split_first_chunk()?;
         let (nonce, rest) = rest.split_at_checked(8)?;
         let session_id = u32::from_le_bytes(*session_id);
-        let mut greeting =
-            Greeting { session_id, capabilities: Flags::empty(), nonce: nonce.into(), default_plugin: None };
+        let mut greeting = Greeting {
+            session_id,
+            has_old_tls: version.starts_with(b"5.7."),
+            capabilities: Flags::empty(),
+            nonce: nonce.into(),
+            default_plugin: None,
+        };
         // The greeting of a very old server ends early.
         if let Some((fields, rest)) = rest.split_first_chunk::<19>() {
             greeting.capabilities =
@@ -69,6 +78,7 @@ pub(super) async fn login(database: &Database, node: Node, user: &Login, ask_for
     }
     let mut wire = Wire::new(database.open_stream(node).await?);
     let greeting = Greeting::parse(&wire.receive().await?).ok_or_else(malformed)?;
+    database.backoff(node).mark_answering();
     if !greeting.capabilities.contains(Flags::CLIENT_PROTOCOL_41 | Flags::CLIENT_SECURE_CONNECTION) {
         return Err(BackendError::refused(format!("the server's protocol is too old: {TOO_OLD}")));
     }
@@ -78,7 +88,19 @@ pub(super) async fn login(database: &Database, node: Node, user: &Login, ask_for
     if uses_tls {
         capabilities |= Flags::CLIENT_SSL;
         wire.send(&serialized(&SslRequest::new(capabilities, MAX_PACKET, UTF8MB4_GENERAL_CI))).await?;
-        wire.upgrade(|stream| database.encrypt(node, stream, None)).await?;
+        match wire.upgrade(|stream| database.encrypt(node, stream, None)).await {
+            Err(error) if greeting.has_old_tls && !requires_tls => {
+                if !database.warned_of_plain_text.swap(true, Ordering::Relaxed) {
+                    let server = database.node_name(node);
+                    events::warn!(
+                        server,
+                        "the TLS handshake with MySQL 5.7 failed, so the connection is not encrypted"
+                    );
+                }
+                return Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..error });
+            }
+            outcome => outcome?,
+        }
     } else if requires_tls {
         return Err(no_tls_on_server());
     }
@@ -89,8 +111,9 @@ pub(super) async fn login(database: &Database, node: Node, user: &Login, ask_for
     };
     let password = user.password.as_deref().unwrap_or_default().as_bytes();
     let is_socket = matches!(database.host(node).location, Location::Unix(_));
+    let may_request_key = database.url.may_request_key;
     let mut authentication =
-        Authentication { password, plugin, nonce: greeting.nonce, uses_tls, requires_tls, is_socket };
+        Authentication { password, plugin, nonce: greeting.nonce, uses_tls, requires_tls, is_socket, may_request_key };
     let response = HandshakeResponse::new(
         Some(authentication.start()?),
         SERVER_VERSION,
@@ -105,8 +128,7 @@ pub(super) async fn login(database: &Database, node: Node, user: &Login, ask_for
     match authentication.finish(&mut wire).await {
         Ok(()) => (wire.ready, wire.supports_batches) = (true, capabilities.contains(BATCHES)),
         Err(Error::Io(error)) => {
-            let Some(refusal) = database.tls_refusal(node, &error) else { return Err(Error::Io(error).into()) };
-            return Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..refusal });
+            return Err(database.tls_refusal(node, &error).unwrap_or_else(|| Error::Io(error).into()));
         }
         // The server reports an account with REQUIRE SSL like a wrong password.
         Err(Error::Server(mut error)) if error.number == ACCESS_DENIED && offers_tls && !uses_tls && !is_socket => {

@@ -7,8 +7,10 @@
 
 use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
+use super::promotion::Promotion;
 use super::queue::{POLL_INTERVAL, Queue};
-use super::schema::{self, NOW, QUEUE_LOCK, TOKEN_LOCK};
+use super::record::{NOW, Record};
+use super::schema::{self, QUEUE_LOCK, TOKEN_LOCK};
 use super::{checks, pool, sessions, wire};
 use crate::backend::capability::Capability;
 use crate::backend::checks::Verdict;
@@ -17,12 +19,14 @@ use crate::backend::database::{
     fingerprint, ignore_server_error,
 };
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
+use crate::error::backend::BackendError;
 use crate::net::risks::Check;
 use futures_util::future::join;
 use sha1_smol::Sha1;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::time::Instant;
 
 const DAY_US: u64 = 86_400_000_000;
 /// A waiter checks the lock at least this often, to notice a switchover or a first waiter that does not acquire.
@@ -40,6 +44,7 @@ pub(crate) struct MySql {
     pool: Arc<Pool>,
     queue: Queue,
     lacks_schema: AtomicBool,
+    promotion: Promotion,
 }
 
 struct LockRow {
@@ -142,11 +147,15 @@ impl MySql {
     }
 
     async fn row(&self, key: &str) -> DbResult<Option<LockRow>> {
-        self.select(&LockRow::columns(), &format!("name = {}", hex(key)))
-            .await?
-            .as_ref()
-            .map(LockRow::parse)
-            .transpose()
+        // A proxy changes servers without a login.
+        let server_id = if !self.pool.is_direct && self.promotion.is_needed() { "@@global.server_id" } else { "NULL" };
+        let rows = self.join(&format!("{}, {server_id}", LockRow::columns()), &format!("name = {}", hex(key))).await?;
+        let Some(row) = rows.last() else { return Ok(None) };
+        if row.get(LockRow::NEXT_COLUMN).is_ok_and(|id| self.promotion.saw_server(id)) {
+            self.pool.take_record();
+            self.database.server_changed();
+        }
+        row.is_true(1).then(|| LockRow::parse(row)).transpose()
     }
 
     async fn snapshot(&self, row: LockRow) -> DbResult<Snapshot> {
@@ -206,6 +215,12 @@ impl MySql {
         })
     }
 
+    /// Follows a grant.
+    async fn start_holding(&self, holder: Contender<'_>, ttl: Duration) -> DbResult<()> {
+        self.queue.leave_as_holder(holder.token, ttl).await;
+        self.promotion.check(&self.pool).await.map_err(|error| BackendError { maybe_applied: true, ..error })
+    }
+
     /// Creates the row of a new lock, held by `contender`. Returns false if the row exists.
     async fn insert(&self, contender: Contender<'_>, ttl: Duration, label: &[u8]) -> DbResult<bool> {
         let (name, token) = (hex(contender.key), hex(contender.token));
@@ -231,7 +246,9 @@ impl DatabaseSession for MySql {
         let (mut deferred, mut has_table) = (Vec::new(), true);
         let installs = database.role().sets_up_servers();
         if is_ready && connection.allows_session_state() {
-            deferred.extend(installs.then(|| schema::upgrade(WRITABLE)));
+            if installs {
+                deferred = vec![schema::upgrade(connection.identity, WRITABLE), Record::query()];
+            }
         } else {
             cancellation::stop_all(database, &mut connection).await?;
             match installs {
@@ -239,14 +256,22 @@ impl DatabaseSession for MySql {
                 false => has_table = schema::find(&mut connection, database).await?,
             }
         }
+        let promotion = Promotion::new(connection.identity.filter(|_| installs));
         let pool = Pool::new(database.clone(), node, connection, deferred);
         let queue = Queue::new(database.clone(), node, pool.clone());
         let lacks_schema = AtomicBool::new(!has_table);
-        Ok((MySql { database: database.clone(), pool, queue, lacks_schema }, Box::pin(std::future::pending())))
+        Ok((
+            MySql { database: database.clone(), pool, queue, lacks_schema, promotion },
+            Box::pin(std::future::pending()),
+        ))
     }
 
     fn lacks_schema(&self) -> bool {
         self.lacks_schema.load(Ordering::Relaxed)
+    }
+
+    fn promoted_at(&self) -> Option<Instant> {
+        self.promotion.promoted_at()
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -296,7 +321,7 @@ impl DatabaseSession for MySql {
         }
         if let Some(reply) = self.acquire_if_free(&attempt).await? {
             if matches!(reply, AcquireReply::Granted { .. }) {
-                self.queue.leave_as_holder(contender.token, ttl).await;
+                self.start_holding(contender, ttl).await?;
             }
             return Ok(reply);
         }
@@ -346,7 +371,7 @@ impl DatabaseSession for MySql {
                 break fence;
             }
         };
-        self.queue.leave_as_holder(contender.token, ttl).await;
+        self.start_holding(contender, ttl).await?;
         Ok(AcquireReply::granted(fence))
     }
 

@@ -1,9 +1,11 @@
 //! The connections on which a client's statements run. MySQL answers one statement at a time, so a busy client needs a few.
 
 use super::connection::Connection;
+use super::identity::{self, Identity};
+use super::record::Record;
 use super::sessions::{self, Session};
 use super::wire::{Outcome, Row};
-use crate::backend::database::{Database, DbResult, Node};
+use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -25,6 +27,7 @@ pub(super) struct Pool {
     node: Node,
     /// As the first connection has found.
     pub is_direct: bool,
+    identity: Option<Identity>,
     /// One permit for each idle connection. The semaphore is closed when a connection breaks.
     available: Semaphore,
     state: Mutex<State>,
@@ -42,6 +45,8 @@ struct State {
     extras: Vec<Task<()>>,
     /// Writes that share the round trip of the first other write. Reads do not take them along, so that they work on a locked table.
     deferred: Vec<String>,
+    /// The version row, as the login or the first write has found it.
+    record: Option<Record>,
 }
 
 /// A connection in use.
@@ -76,10 +81,16 @@ fn broken() -> BackendError {
 }
 
 impl Pool {
-    pub(super) fn new(database: Arc<Database>, node: Node, first: Connection, deferred: Vec<String>) -> Arc<Pool> {
-        let (is_direct, idle) = (first.is_direct, vec![(first, Instant::now())]);
-        let state = State { idle, count: 1, is_growing: false, is_checking: false, extras: Vec::new(), deferred };
-        Arc::new(Pool { database, node, is_direct, available: Semaphore::new(1), state: Mutex::new(state) })
+    pub(super) fn new(database: Arc<Database>, node: Node, mut first: Connection, deferred: Vec<String>) -> Arc<Pool> {
+        let (is_direct, identity, record) = (first.is_direct, first.identity, first.record.take());
+        let idle = vec![(first, Instant::now())];
+        let state =
+            State { idle, count: 1, is_growing: false, is_checking: false, extras: Vec::new(), deferred, record };
+        Arc::new(Pool { database, node, is_direct, identity, available: Semaphore::new(1), state: Mutex::new(state) })
+    }
+
+    pub(super) fn take_record(&self) -> Option<Record> {
+        self.state.locked().record.take()
     }
 
     pub(super) async fn rows(self: &Arc<Self>, query: &str) -> DbResult<Vec<Row>> {
@@ -145,8 +156,9 @@ impl Pool {
         drop(closed);
     }
 
-    fn checkin(&self, connection: Connection) {
+    fn checkin(&self, mut connection: Connection) {
         let mut state = self.state.locked();
+        state.record = connection.record.take().or(state.record);
         if !self.available.is_closed() {
             state.idle.push((connection, Instant::now()));
             self.available.add_permits(1);
@@ -181,8 +193,20 @@ impl Pool {
         state.extras.push(self.database.start(self.clone().run_extra_connection()));
     }
 
+    /// Closes the pool if the address now leads to another server, so that the next login notices the promotion.
+    async fn open_extra(&self) -> DbResult<Connection> {
+        let mut connection = Connection::open_optional(&self.database, self.node, "", self.is_direct).await?;
+        let has_moved =
+            connection.identity.zip(self.identity).is_some_and(|(now, first)| now.has_replaced(first.stored()));
+        if has_moved && self.is_direct && ignore_server_error(connection.query(identity::GROUP).await)?.rows.is_empty()
+        {
+            self.close();
+        }
+        Ok(connection)
+    }
+
     async fn run_extra_connection(self: Arc<Self>) {
-        let opened = Connection::open_optional(&self.database, self.node, "", self.is_direct).await;
+        let opened = self.open_extra().await;
         self.state.locked().is_growing = false;
         if let Ok(connection) = opened {
             self.checkin(connection);

@@ -12,7 +12,8 @@
 use super::backlog::Backlog;
 use super::connection::{Connection, hex};
 use super::pool::Pool;
-use super::schema::{NOW, QUEUE_LOCK};
+use super::record::NOW;
+use super::schema::QUEUE_LOCK;
 use super::sessions::{TEXT_BYTES, WAITS_FOR};
 use crate::backend::database::{Attempt, Contender, Database, DbResult, Node, following};
 use crate::backend::reply::AcquireReply;

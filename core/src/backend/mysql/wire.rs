@@ -121,18 +121,23 @@ impl Wire {
     }
 
     pub(super) async fn query(&mut self, statement: &str) -> Result<Outcome, Error> {
-        self.batch(statement, 0).await?.ok_or_else(malformed)
+        self.batch(statement, 0, &mut Vec::new()).await?.ok_or_else(malformed)
     }
 
-    /// Sends statements that are separated by semicolons, and returns the result of the last. The `leading` ones before it must not return
-    /// rows. If one of those fails, the server skips the rest, and this returns `None`.
-    pub(super) async fn batch(&mut self, statements: &str, leading: usize) -> Result<Option<Outcome>, Error> {
+    /// Sends statements that are separated by semicolons, and returns the result of the last. The rows of the `leading` ones before it
+    /// are added to `rows`. If one of those fails, the server skips the rest, and this returns `None`.
+    pub(super) async fn batch(
+        &mut self,
+        statements: &str,
+        leading: usize,
+        rows: &mut Vec<Row>,
+    ) -> Result<Option<Outcome>, Error> {
         self.ready = false;
         self.codec.reset_seq_id();
         self.send(&[&[COM_QUERY], statements.as_bytes()].concat()).await?;
         for _ in 0..leading {
             match self.outcome().await {
-                Ok(outcome) if outcome.has_more => {}
+                Ok(outcome) if outcome.has_more => rows.extend(outcome.rows),
                 Ok(_) => return Err(malformed()),
                 Err(Error::Server(..)) => {
                     self.ready = true;
@@ -166,6 +171,8 @@ impl Wire {
         loop {
             let packet = self.receive().await?;
             if packet.first() == Some(&0xfe) && packet.len() < 9 {
+                // The status follows the count of warnings.
+                outcome.has_more = packet.get(3).is_some_and(|status| u16::from(*status) & MORE_RESULTS != 0);
                 return Ok(outcome);
             }
             let (mut rest, mut values) = (ParseBuf(&packet), Vec::new());

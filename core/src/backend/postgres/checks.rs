@@ -9,7 +9,6 @@ use crate::net::risks::{COST_OF_MOVING, Check, MOVE_TO_A_QUORUM, NO_COST, Risk};
 pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10)) FROM (\
     SELECT name, setting AS value FROM pg_catalog.pg_settings \
         WHERE name IN ('fsync', 'server_version', 'synchronous_commit', 'synchronous_standby_names') \
-    UNION ALL SELECT 'silences_advisory_locks', current_setting('yb_silence_advisory_locks_not_supported_error', true) \
     UNION ALL SELECT 'neon_timeline', nullif(current_setting('neon.timeline_id', true), '') \
     UNION ALL SELECT 'subscribers', coalesce(string_agg('=' || application_name, chr(9)), '') FROM pg_catalog.pg_stat_replication \
         WHERE application_name IN ('pg_receivewal', 'barman_receive_wal') OR (state = 'streaming' AND replay_lsn IS NULL) \
@@ -23,7 +22,8 @@ pub(super) const FACTS: &str = "SELECT string_agg(name || ':' || value, chr(10))
         WHERE s.slot_type IS DISTINCT FROM 'logical' AND r.state IS DISTINCT FROM 'backup' \
         AND (r.application_name IN ('pg_basebackup', 'pg_receivewal', 'barman_receive_wal') \
             OR (r.state = 'streaming' AND r.replay_lsn IS NULL)) IS NOT TRUE)), \
-    ('max_connections', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int), \
+    ('max_connections', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int \
+        - coalesce(current_setting('reserved_connections', true)::int, 0)), \
     ('sessions', (SELECT sum(numbackends) FROM pg_catalog.pg_stat_database)), \
     ('datconnlimit', (SELECT datconnlimit FROM pg_catalog.pg_database WHERE datname = current_database())), \
     ('database_sessions', (SELECT count(*) FROM pg_catalog.pg_stat_activity WHERE datname = current_database())), \
@@ -37,7 +37,7 @@ const FORGETS: Risk = Risk::new(
     "every commit waits for the disk, your application's too",
 )
 .fenced();
-const PROMOTES_STALE_STANDBY: &str = "a failover can promote a standby that lacks a lock, which admits a second holder";
+const PROMOTES_STALE_STANDBY: &str = "a failover can promote a standby that lacks a lock, which admits a second holder if the first is paused, cut off or ignores its loss";
 const FAILOVER_LOSES: Risk = Risk::new(Check::Replication, PROMOTES_STALE_STANDBY, MOVE_TO_A_QUORUM, COST_OF_MOVING)
     .or(&[(
         "make replication synchronous to every standby that a failover can promote, and to no logical subscriber or WAL archiver: see \
@@ -84,16 +84,14 @@ pub(super) fn judge(facts: &Facts) -> Vec<(Check, Verdict)> {
         verdicts.extend([(Check::Persistence, persistence(facts)), (Check::Replication, replication(facts))]);
         verdicts.extend(commit_wait(facts).map(|verdict| (Check::TestLock, verdict)));
     }
-    verdicts.extend(look_alike(facts).map(|verdict| (Check::Version, verdict)));
     verdicts
 }
 
-/// Judges a server that is not PostgreSQL and is known to be unsafe. Returns `None` for any other.
-fn look_alike(facts: &Facts) -> Option<Verdict> {
-    let limit =
-        "on YugabyteDB, two clients can hold one lock unless yb_silence_advisory_locks_not_supported_error is off";
-    let is_off = facts.text("silences_advisory_locks").is_ok_and(|value| value == "off");
-    (facts.text("server_version").ok()?.contains("-YB-") && !is_off).then(|| checks::look_alike(limit))
+/// Returns why a server with this version, and this value of YugabyteDB's setting, is unsafe.
+pub(super) fn unsafe_look_alike(version: &str, silences_advisory_locks: Option<&str>) -> Option<&'static str> {
+    (version.contains("-YB-") && silences_advisory_locks != Some("off")).then_some(
+        "on YugabyteDB, two clients can hold one lock unless yb_silence_advisory_locks_not_supported_error is off",
+    )
 }
 
 /// A grant turns `synchronous_commit` on if it is off.
@@ -194,20 +192,15 @@ mod tests {
     use crate::backend::checks::tests::status;
 
     #[test]
-    fn only_an_unsafe_look_alike_has_a_version_finding() {
-        let yugabyte = "server_version:15.2-YB-2025.2.2.1-b0";
-        for (version, rest, expected) in [
-            (yugabyte, "silences_advisory_locks:on", Some("unknown")),
-            (yugabyte, "", Some("unknown")),
-            (yugabyte, "silences_advisory_locks:off", None),
-            ("server_version:17.2 (Debian 17.2-1.pgdg120+1)", "", None),
-            ("server_version:17.5", "neon_timeline:4b45", None),
-            ("server_version:13.0.0", "", None),
-            ("", "", None),
+    fn only_yugabytedb_that_may_ignore_advisory_locks_is_unsafe() {
+        let yugabyte = "15.2-YB-2025.2.2.1-b0";
+        for (version, setting, expected) in [
+            (yugabyte, Some("on"), true),
+            (yugabyte, None, true),
+            (yugabyte, Some("off"), false),
+            ("17.2 (Debian 17.2-1.pgdg120+1)", None, false),
         ] {
-            let verdicts = judge(&Facts(Ok(format!("{version}\n{rest}"))));
-            let found = verdicts.into_iter().find(|(check, _)| *check == Check::Version);
-            assert_eq!(found.map(|(_, verdict)| status(verdict)), expected, "{version} {rest}");
+            assert_eq!(unsafe_look_alike(version, setting).is_some(), expected, "{version} {setting:?}");
         }
     }
 

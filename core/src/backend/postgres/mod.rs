@@ -3,6 +3,7 @@
 mod checks;
 mod connection;
 mod operations;
+mod promotion;
 mod schema;
 
 pub(super) use operations::PostgreSql;

@@ -5,6 +5,7 @@
 //! connection listens for notifications, and holds an advisory lock to show that it is alive.
 
 use super::connection::{Connection, column, unsigned};
+use super::promotion::Promotion;
 use super::{checks, schema};
 use crate::backend::checks::{Facts, Verdict};
 use crate::backend::database::{
@@ -14,10 +15,11 @@ use crate::backend::database::{
 use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
 use crate::net::risks::Check;
+use futures_util::future::join;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
@@ -26,7 +28,9 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
 /// `pg_is_in_recovery` is volatile, which keeps Pgpool-II from sending this statement and the next to a standby.
 const SETTINGS: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     current_setting('default_transaction_isolation') <> 'read committed', pg_backend_pid(), \
-    current_setting('server_version_num')::int8";
+    current_setting('server_version_num')::int8, current_setting('server_version'), \
+    current_setting('yb_silence_advisory_locks_not_supported_error', true), \
+    has_function_privilege('pg_catalog.pg_postmaster_start_time()', 'EXECUTE')";
 /// A promoted standby has the system identifier of its primary, so the start time identifies a server.
 const SERVER_ID: &str = "SELECT pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on', \
     (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
@@ -37,8 +41,9 @@ const NOW_US: &str = "(date_part('epoch', clock_timestamp()) * 1e6)::int8";
 /// No function of the schema lists values, so this needs the permission to read the table.
 const SCAN_VALUES: &str =
     "SELECT key FROM quorlock.kept WHERE position($1 IN key) = 1 AND substr(key, length(key) - length($2) + 1) = $2";
+const TAKE: &str = "SELECT *, pg_postmaster_start_time() FROM quorlock.take($1, $2, $3, $4, $5, $6, $7, $8)";
 /// Both calls run under the key's advisory lock, which lasts until the commit. Every version of the schema has them.
-const TAKE_OR_LEAVE: &str = "SELECT *, CASE WHEN got IS NULL THEN quorlock.release($1, $2, 0, $8) END \
+const TAKE_OR_LEAVE: &str = "SELECT *, pg_postmaster_start_time(), CASE WHEN got IS NULL THEN quorlock.release($1, $2, 0, $8) END \
     FROM quorlock.take($1, $2, $3, $4, $5, $6, $7, $8)";
 /// Does the same with fewer scans of the queue, as the ticket of `take`.
 const LEAVE: i64 = -1;
@@ -52,6 +57,7 @@ pub(crate) struct PostgreSql {
     backend_pid: i32,
     schema_version: u64,
     lacks_schema: AtomicBool,
+    promotion: Promotion,
 }
 
 /// An argument of an SQL function.
@@ -141,6 +147,10 @@ impl DatabaseSession for PostgreSql {
         if unsigned(settings.first(), 3)? < OLDEST_VERSION {
             return Err(BackendError::refused("the server is too old for quorlock: upgrade to PostgreSQL 11 or later"));
         }
+        let (name, setting): (String, Option<String>) = (column(settings.first(), 4)?, column(settings.first(), 5)?);
+        if let Some(risk) = checks::unsafe_look_alike(&name, setting.as_deref()) {
+            return Err(BackendError::refused(format!("{risk}: turn it off for quorlock's role")));
+        }
         check_writable(&settings, &connection).await?;
         stopped?;
         if column(settings.first(), 1)? {
@@ -149,14 +159,16 @@ impl DatabaseSession for PostgreSql {
         let backend_pid = column(settings.first(), 2)?;
         let installed = schema::prepare(&connection, version?, database).await?;
         let (schema_version, lacks_schema) = (installed.unwrap_or_default(), installed.is_none().into());
-        Ok((
-            PostgreSql { database: database.clone(), node, connection, backend_pid, schema_version, lacks_schema },
-            driver,
-        ))
+        let (database, promotion) = (database.clone(), Promotion::new(column(settings.first(), 6)?));
+        Ok((PostgreSql { database, node, connection, backend_pid, schema_version, lacks_schema, promotion }, driver))
     }
 
     fn lacks_schema(&self) -> bool {
         self.lacks_schema.load(Ordering::Relaxed)
+    }
+
+    fn promoted_at(&self) -> Option<Instant> {
+        self.promotion.promoted_at()
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -212,7 +224,18 @@ impl DatabaseSession for PostgreSql {
         let releases = leaves && self.schema_version < schema::WITH_LEAVE;
         let stay: Argument = if leaves && !releases { (Box::new(LEAVE), Type::INT8) } else { number(ticket) };
         let args = [bytes(key), text(token), weight, capacity, time(ttl), bytes(label), stay, window];
-        let rows = if releases { self.query(TAKE_OR_LEAVE, &args).await? } else { self.call("take", &args).await? };
+        let statement = self.promotion.adapt(if releases { TAKE_OR_LEAVE } else { TAKE });
+        let take = self.query(&statement, &args);
+        let rows = if self.database.role().sets_up_servers() {
+            let (probed, rows) = join(self.promotion.first_probe(&self.connection), take).await;
+            let rows = rows?;
+            if self.promotion.confirm(&self.connection, column(rows.first(), 4)?, probed).await? {
+                self.database.server_changed();
+            }
+            rows
+        } else {
+            take.await?
+        };
         let [fence, ahead, assigned, retry_in] = [0, 1, 2, 3].map(|index| unsigned(rows.first(), index));
         Ok(match fence? {
             0 => {

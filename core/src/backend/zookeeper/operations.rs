@@ -53,6 +53,11 @@ impl DatabaseSession for Arc<Session> {
         join_all(nodes.into_iter().map(|node| examine_member(database, node)).collect::<Vec<_>>()).await.concat()
     }
 
+    /// A standalone server has an empty configuration.
+    async fn is_alone(&self) -> DbResult<bool> {
+        Ok(self.get("/zookeeper/config", false).await?.is_some_and(|(data, _)| data.is_empty()))
+    }
+
     async fn close(&self) {
         self.close_session().await;
     }

@@ -23,8 +23,7 @@ impl HeldLock {
     pub(super) async fn maintain(self: &Arc<Self>, request: Request) -> Result<()> {
         let _sending = self.sending.lock().await;
         // After a restart or a failover, the only server may have the lock but not its last extension.
-        let may_be_short =
-            || matches!(&self.client.backends[..], [only] if only.connection().restarted_at() > self.acquired_at);
+        let may_be_short = || matches!(&self.client.backends[..], [only] if only.connection().may_have_lost_writes_at() > self.acquired_at);
         let ballot = match request {
             Request::Renew if self.validity().renew => self.send_extend(None, true).await?,
             Request::Check if !may_be_short() => self.confirm().await?,

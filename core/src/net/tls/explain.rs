@@ -62,6 +62,15 @@ pub(crate) fn describe_certificate_error(error: &io::Error, host: &str) -> Optio
     }
 }
 
+/// Whether the server has sent the alert `handshake_failure`. A Java server does that if a client certificate is missing.
+#[cfg(feature = "_stores")]
+pub(crate) fn is_handshake_failure(error: &io::Error) -> bool {
+    matches!(
+        error.get_ref().and_then(|it| it.downcast_ref()),
+        Some(Error::AlertReceived(AlertDescription::HandshakeFailure))
+    )
+}
+
 /// The start of the [`Rejection`] of a certificate for another host name.
 const NAME_MISMATCH: &str = "is for";
 

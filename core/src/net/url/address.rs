@@ -1,6 +1,6 @@
 //! The parsed form of a URL: where a server is, and how to log in to it.
 
-use crate::error::mask::{MASK, masked};
+use crate::error::mask::masked;
 use crate::options::{ClientSettings, Pem};
 use std::fmt;
 use std::path::PathBuf;
@@ -42,7 +42,6 @@ impl Location {
     pub(crate) fn server_ids(&self) -> Vec<String> {
         let all = |addresses: &[Address]| addresses.iter().flat_map(|it| it.location.server_ids()).collect::<Vec<_>>();
         match self {
-            Location::Tcp { host, .. } if host.ends_with(MASK) => vec![],
             Location::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
             Location::Unix(path) => vec![format!("unix {}", path.display())],
             Location::Memory(name) => vec![format!("memory {name}")],
@@ -89,11 +88,7 @@ impl fmt::Display for Location {
             Location::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
             Location::Memory(name) => write!(f, "memory://{name}"),
             Location::Unix(path) => f.write_str(&masked(&path.to_string_lossy())),
-            Location::Sentinel { name, sentinels } => match join_locations(sentinels) {
-                // A password among the hosts may continue in the name.
-                hosts if hosts.contains(MASK) => write!(f, "{MASK} ({hosts})"),
-                hosts => write!(f, "{} ({hosts})", masked(name)),
-            },
+            Location::Sentinel { name, sentinels } => write!(f, "{} ({})", masked(name), join_locations(sentinels)),
             Location::Database(url) => write!(f, "{}://{}", url.kind.scheme(), join_locations(&url.nodes)),
             Location::Cluster(nodes) => f.write_str(&join_locations(nodes)),
         }
@@ -149,7 +144,7 @@ pub(crate) enum TlsMode {
     Disable,
     /// Plain text, or unverified TLS if the server demands TLS.
     Allow,
-    /// Unverified TLS, or plain text if TLS does not work.
+    /// Unverified TLS, or plain text if the server does not offer TLS.
     Prefer,
     /// Verified TLS. MySQL's auto-generated certificate, which names no host, is accepted if `ca_file` signed it.
     Require,
@@ -170,6 +165,10 @@ pub(crate) struct DatabaseUrl {
     pub server_names: Vec<String>,
     /// PostgreSQL's startup options.
     pub options: Option<String>,
+    /// Whether the URL selects a schema other than `public`, which does not separate locks.
+    pub has_own_schema: bool,
+    /// Whether a login to MySQL without TLS may ask for the server's RSA key.
+    pub may_request_key: bool,
     pub(super) ca_file: Option<String>,
     /// The client certificate and its key.
     pub(super) identity: Option<(String, String)>,

@@ -1,7 +1,7 @@
 //! Parses a client's URLs: selects the parser by scheme, and suggests a URL for input that is not one.
 
 use super::address::{Address, DatabaseKind, Location};
-use super::common::{NO_UNIX, Overrides, Reason};
+use super::common::{NO_UNIX, Overrides, Reason, check_separators};
 use super::database;
 use super::redis_query::SENTINEL_SYNTAX;
 use super::redis_url::{parse_memory_name, parse_tcp, parse_unix};
@@ -80,7 +80,7 @@ fn parse_url(text: &str, overrides: Overrides<'_>) -> Result<Address, Reason> {
     if let Some(kind) = DatabaseKind::from_scheme(scheme) {
         return database::parse_url(kind, rest, matches!(scheme, "etcds" | "zookeepers"), overrides);
     }
-    match scheme {
+    let address = match scheme {
         "redis" | "valkey" => parse_tcp(rest, false, is_sentinel),
         "rediss" | "valkeys" if cfg!(feature = "_tls") => parse_tcp(rest, true, is_sentinel),
         "rediss" | "valkeys" => Err("needs TLS, which is not enabled in this build".into()),
@@ -94,7 +94,8 @@ fn parse_url(text: &str, overrides: Overrides<'_>) -> Result<Address, Reason> {
         "memory" if cfg!(feature = "memory") => Ok(Address::new(Location::Memory(parse_memory_name(rest)?))),
         "memory" => Err("needs the crate feature `memory`, which is not enabled in this build".into()),
         other => Err(scheme_hint(other).into()),
-    }
+    }?;
+    check_separators(address.username.as_deref()).map(|()| address)
 }
 
 /// Removes a suffix such as `+cluster` or `-sentinel` from a scheme.

@@ -270,21 +270,20 @@ fn a_primary_may_have_a_numeric_name() {
 }
 
 #[test]
-fn a_password_after_a_wrong_separator_is_masked() {
-    for (text, shown) in [
-        ("redis://h;password=geheim", "h;password=***:6379"),
-        ("redis://h&PWD=geheim:4711", "h&pwd=***:6379"),
-        ("redis://h;password=ge,he,pass=im", "h;password=***:6379, ***:6379, ***:6379"),
-        ("redis://h?addr=b;pass=geheim", "h:6379, b;pass=***:6379"),
-        (
-            "redis://a,b;pwd=ge,heim,c:1,[::1],localhost",
-            "a:6379, b;pwd=***:6379, ***:6379, c:1, [::1]:6379, localhost:6379",
-        ),
-        ("redis+sentinel://s1/main;password=ge,heim", "main;password=*** (s1:26379)"),
-        ("redis+sentinel://s1;password=ge#heim", "*** (s1;password=***:26379)"),
-        ("unix:///run/redis.sock&password=geheim", "/run/redis.sock&password=***"),
+fn a_password_after_a_wrong_separator_is_refused() {
+    for text in [
+        "redis://h;password=geheim",
+        "redis://h&PWD=geheim:4711",
+        "redis://h;password=geheim,he,pass=im",
+        "redis://h;password=geheim@x",
+        "redis://h?addr=b;pass=geheim",
+        "redis://a,b;pwd=ge,heim,c:1,[::1],localhost",
+        "redis+sentinel://s1/main;password=ge,heim",
+        "redis+sentinel://s1;password=ge#heim",
+        "unix:///run/redis.sock&password=geheim",
     ] {
-        assert_eq!(parse(text).location.to_string(), shown);
+        let message = error_message(text);
+        assert!(message.contains("check the separator") && !message.contains("heim"), "{text}: {message}");
     }
     for text in [
         "redis://h;password=ge?heim",
@@ -296,5 +295,4 @@ fn a_password_after_a_wrong_separator_is_masked() {
     }
     assert_eq!(parse("redis://:a;password=b@h").password.as_deref(), Some("a;password=b"));
     assert!(parse("unix:///run/bypass=1/s").location == Location::Unix("/run/bypass=1/s".into()));
-    assert!(!share_a_server("redis://a;password=x,y", "redis://b;password=x,y"));
 }

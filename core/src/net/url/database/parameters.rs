@@ -32,6 +32,8 @@ pub(super) enum Parameter {
     CaFile,
     Certificate,
     PrivateKey,
+    Schema,
+    KeyRetrieval,
 }
 
 /// Why a parameter is refused.
@@ -156,6 +158,11 @@ impl Parameters {
             "sslrootcert" | "sslca" => Parameter::CaFile,
             "sslcert" => Parameter::Certificate,
             "sslkey" => Parameter::PrivateKey,
+            "schema" | "currentschema" | "searchpath" | "schemasearchpath" => Parameter::Schema,
+            "allowpublickeyretrieval" => {
+                self.set(Parameter::KeyRetrieval, boolean(&normalized(value))?.to_string());
+                return Ok(());
+            }
             name => return self.add_option(name, &normalized(value)),
         };
         let value = match (key, self.get(key)) {

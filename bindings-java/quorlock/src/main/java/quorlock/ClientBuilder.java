@@ -137,7 +137,7 @@ public final class ClientBuilder {
 
     /**
      * Sets whether to verify the server's certificate. By default, certificates are verified, except on PostgreSQL and MySQL. There, set
-     * this to true or use {@code sslmode=require}. The option has no effect with {@code sslmode=disable}.
+     * this to true or use {@code sslmode=require}. True is invalid with {@code sslmode=disable}.
      */
     public ClientBuilder tlsVerify(boolean tlsVerify) {
         this.tlsVerify = tlsVerify;

@@ -4,6 +4,10 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static quorlock.testbed.Await.until;
 
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
@@ -34,10 +38,11 @@ class LoggingTest extends ServerTest {
     }
 
     /** It never uses its client, so it looks up no host. */
-    static final class RepeatedScheme {
-        private RepeatedScheme() {}
+    static final class UnreadablePassword {
+        private UnreadablePassword() {}
 
-        public static void main(String[] args) throws InterruptedException {
+        public static void main(String[] args) throws InterruptedException, IOException {
+            Path file = Files.writeString(Files.createTempFile("pgpass", ""), "*:*:*:app:f\u00fcr", StandardCharsets.ISO_8859_1);
             CountDownLatch warned = new CountDownLatch(1);
             Logger logger = Logger.getLogger("quorlock");
             logger.setFilter(record -> {
@@ -45,7 +50,8 @@ class LoggingTest extends ServerTest {
                 warned.countDown();
                 return false;
             });
-            Client client = Client.create("zk://127.0.0.1:1,zk://127.0.0.1:2");
+            Client client = Client.create("postgresql://app@127.0.0.1:1/shop?passfile=" + file);
+            Files.delete(file);
             warned.await();
             client.close();
             logger.setFilter(null);
@@ -69,10 +75,10 @@ class LoggingTest extends ServerTest {
     }
 
     @Test
-    void theFirstClientWarnsOfARepeatedZooKeeperScheme() throws Exception {
-        try (Jvm jvm = Jvm.run(List.of(), RepeatedScheme.class)) {
+    void theFirstClientWarnsOfAnUnreadablePasswordFile() throws Exception {
+        try (Jvm jvm = Jvm.run(List.of(), UnreadablePassword.class)) {
             String output = jvm.awaitExit(0);
-            assertTrue(output.contains("WARNING the URL repeats its scheme"), output);
+            assertTrue(output.contains("WARNING an entry of the password file cannot be read"), output);
         }
     }
 
