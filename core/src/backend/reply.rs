@@ -13,7 +13,7 @@ pub(crate) const FENCE_TOLERANCE_US: u64 = 500_000;
 pub(crate) type Response<T> = BoxFuture<'static, Result<T, BackendError>>;
 
 pub(crate) enum AcquireReply {
-    /// The request was `held_back` for this long before it was sent, so the lease starts that much later.
+    /// The request was `held_back` for this long by the lease's clock, so the lease starts that much later.
     Granted {
         fence: u64,
         held_back: Duration,

@@ -90,7 +90,7 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
         // A woken reader or permit may enter together with the waiters ahead of it.
         let may_follow = ticket.is_some() && !(request.is_claim && request.keys.mode.max_holders() > 1);
         let observer = self.0.database.setup.observer.clone();
-        let (grace, began, executor) = (GracePeriod::of(request), Instant::now(), self.0.clone());
+        let (grace, began, executor) = (GracePeriod::of(request), SystemClock.now(), self.0.clone());
         let response = self.run(operation, move |session, op| async move {
             // Nothing is taken for a caller that cannot get it, because others would find the lock busy.
             grace.end(&**session)?;
@@ -114,7 +114,7 @@ impl<S: DatabaseSession> Locks for Adapter<S> {
             match response.await? {
                 (AcquireReply::Granted { fence, .. }, Some((end, op))) => {
                     let started = Box::pin(start_late(executor, op, ttl, end)).await?;
-                    Ok(AcquireReply::Granted { fence, held_back: started - began })
+                    Ok(AcquireReply::Granted { fence, held_back: started.since(began) })
                 }
                 (reply, _) => Ok(reply),
             }
@@ -399,12 +399,12 @@ async fn start_late<S: DatabaseSession>(
     operation: Operation,
     ttl: Duration,
     end: Instant,
-) -> DbResult<Instant> {
+) -> DbResult<Moment> {
     sleep_until(end).await;
     let operation = Operation { priority: Priority::Renewal(ttl), accepts_late_result: false, ..operation };
     let (job, started) = (
         Job::<S>::new(operation, move |session, op| async move { session.extend(op.contender(), ttl, 0).await }),
-        Instant::now(),
+        SystemClock.now(),
     );
     match executor.run_uncounted(job).await {
         Ok(true) => Ok(started),

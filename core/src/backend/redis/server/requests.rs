@@ -8,6 +8,7 @@ use crate::backend::redis::{link::Dedicated, priority::Priority, reply::Reply, r
 use crate::backend::reply::Pong;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::REQUEST_ROUND_TRIPS;
+use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::timeout::transfer_time;
 use futures_util::FutureExt;
 use redis::{Pipeline, RedisResult, Value};
@@ -93,10 +94,11 @@ impl Inner {
             if (phase == Phase::Running || (phase == Phase::Unknown && eval.is_some()))
                 && let Some(end) = grace_end()
             {
+                let began = SystemClock.now();
                 Box::pin(grace.wait(self.process, end)).await;
                 let waited = now.elapsed();
                 (started, deadline) = (started + waited, deadline + waited);
-                held_back += if sent { Duration::ZERO } else { waited };
+                held_back += if sent { Duration::ZERO } else { SystemClock.now().since(began) };
                 continue;
             }
             if let Some(replication) =
