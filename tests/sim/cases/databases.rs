@@ -143,7 +143,7 @@ fn after_a_promotion_the_holder_is_notified_before_a_rival_gets_the_lock() {
         assert!(!held.held());
         let lease = takes(1_500..=1_600, next).await.unwrap().unwrap();
         assert!(lease.remaining() > secs(29));
-        takes(0..=10, rival.lock("b").acquire()).await.unwrap();
+        release(&takes(0..=10, rival.lock("b").acquire()).await.unwrap()).await;
     });
 }
 
