@@ -253,7 +253,7 @@ test('the signal of a lease that was forgotten aborts only at its loss', async (
     const client = connect()
     const forget = async () => {
       const { signal } = await client.acquire('job', { ttl: 1_500 })
-      signal.addEventListener('abort', () => console.log('lost', signal.reason.code, signal.reason.reason))
+      signal.addEventListener('abort', () => console.log('lost', signal.reason.code, signal.reason.message))
     }
     require('node:diagnostics_channel').subscribe('quorlock:warn', (event) => console.log('warn', event.message))
     await forget()
@@ -262,7 +262,7 @@ test('the signal of a lease that was forgotten aborts only at its loss', async (
   const child = new Child(t, bed.urls[0], forgetful, { flags: ['--expose-gc'] })
   await child.line('warn a lease was dropped')
   await bed.redis(0, 'SET', 'lock:{job}', 'another')
-  assert.equal(await child.line('lost'), 'lost QUORLOCK_LOST taken')
+  assert.match(await child.line('lost'), /^lost QUORLOCK_LOST .*taken by another client/)
 })
 
 test('events go to diagnostics_channel', async (t) => {
