@@ -89,17 +89,10 @@ static void a_malformed_language_is_refused(void) {
     quorlock_client_free(client_in(url, "c++")), quorlock_client_free(client_in(url, "c#"));
 }
 
-static void count_chroot_warnings(void *count, int level, const char *message) {
-    *(int *)count += level == QUORLOCK_LOG_WARN && strstr(message, "is read as the chroot");
-}
-
-/* The client is never used, so it looks up no host. */
-static void a_repeated_zookeeper_scheme_is_logged(void) {
-    int count = 0;
-    GIVES(OK, quorlock_set_log(count_chroot_warnings, &count));
-    quorlock_client_free(client_with("zk://127.0.0.1:1,zk://127.0.0.1:2", NULL));
-    GIVES(OK, quorlock_set_log(NULL, NULL));
-    CHECK(count == 1);
+static void a_repeated_zookeeper_scheme_is_refused(void) {
+    const char *url = "zk://127.0.0.1:1,zk://127.0.0.1:2";
+    quorlock_client *client;
+    REFUSES(INVALID, "repeats its scheme", quorlock_client_new(&url, 1, NULL, &client));
 }
 
 static void count_escaped_names(void *count, int level, const char *message) {
@@ -126,7 +119,7 @@ int main(int argc, char **argv) {
         CASE(names_are_sorted_and_filtered_by_prefix),
         CASE(rate_limit_calls_are_counted),
         CASE(a_malformed_language_is_refused),
-        CASE(a_repeated_zookeeper_scheme_is_logged),
+        CASE(a_repeated_zookeeper_scheme_is_refused),
         CASE(a_name_is_escaped_in_the_log),
     };
     return RUN_CASES(argc, argv);
