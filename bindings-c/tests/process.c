@@ -431,10 +431,11 @@ static void close_ends_waits_and_leases(void) {
     CHECK(waiter_join(&w) == QUORLOCK_CLOSED && w.lease == NULL);
     UNTIL(SLACK_MS, runs(&l) == 1);
     CHECK(l.reason == QUORLOCK_REASON_CLOSED && !quorlock_lease_held(lease));
-    UNTIL(SLACK_MS, ASK_NUMBER("cmd 0 EXISTS lock:{a}") == 0);
+    CHECK(ASK_NUMBER("cmd 0 EXISTS lock:{a}") == 1);
     GIVES(CLOSED, quorlock_client_acquire(client, "a", NULL, &none));
     GIVES(CLOSED, quorlock_client_ping(client, 1000, count_up, &l.runs));
     GIVES(LOST, quorlock_lease_release(lease));
+    UNTIL(SLACK_MS, ASK_NUMBER("cmd 0 EXISTS lock:{a}") == 0);
     GIVES(OK, quorlock_client_close(client, 0));
     quorlock_lease_free(lease);
     quorlock_client_free(client);
