@@ -145,7 +145,7 @@ test('an ES module that is not bundled is unaffected', () => {
     console.log(typeof globalThis.require, Object.keys(sql).join(), sql.default === (await import('./lib/sql.js')).default)`
   const args = ['--input-type=module', '-']
   const { stdout, stderr } = spawnSync(process.execPath, args, { cwd: package_, input: script, encoding: 'utf8' })
-  assert.deepEqual([stdout, stderr], ['undefined claimFence,createFenceTable,default,fencedTransaction,fencedUpdate,fencedUpsert,pruneFences true\n', ''])
+  assert.deepEqual([stdout, stderr], ['undefined claimFence,createFenceTable,default,fencedTransaction,fencedUpdate,fencedUpsert,module.exports,pruneFences true\n', ''])
 })
 
 test('the library is found in an installed package that has lost its manifest, as in the standalone output of Next.js', async (t) => {

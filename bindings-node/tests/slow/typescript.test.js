@@ -21,7 +21,7 @@ test('the example of the guide to testing compiles in strict mode, and passes', 
   writeFileSync(join(cwd, 'shop.mts'), example)
   const node = (...args) => spawnSync(process.execPath, args, { cwd, env: {}, encoding: 'utf8' })
 
-  const compiled = node(require.resolve('typescript/bin/tsc'), ...'--strict --module node16 --target es2022 --types node --skipLibCheck shop.mts'.split(' '))
+  const compiled = node(join(package_, 'node_modules/.bin/tsc'), ...'--strict --module node16 --target es2022 --types node --skipLibCheck shop.mts'.split(' '))
   assert.equal(compiled.status, 0, compiled.stdout)
   assert.match(node('--test-reporter=tap', 'shop.mjs').stdout, /^# pass 2\n# fail 0$/m)
 })
