@@ -28,7 +28,7 @@ sqlite=$(pkg-config --cflags --libs sqlite3 2>/dev/null) || sqlite=-lsqlite3
 cc -std=c23 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/c/worker.c" \
   $(pkg-config --cflags --libs quorlock) $sqlite -Wl,-rpath,"$(pkg-config --variable=libdir quorlock)"
 
-# cargo would compile SQLite's bindings again for another search path.
+# cargo would compile SQLite again for another search path.
 export -n PKG_CONFIG_PATH
 echo "demo: the Rust worker, by cargo"
 cargo build --quiet --profile "$profile" --manifest-path "$here/rust/Cargo.toml" --target-dir "$root/target"
