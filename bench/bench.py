@@ -36,7 +36,7 @@ def measure():
     os.makedirs(A.out, exist_ok=True)
     A.tmp = tempfile.mkdtemp(prefix="lockbench")
     base = A.base_port or free_base_port()
-    S.extend(Server(base + i) for i in range(5))
+    S.extend(Server(base + i, A.tmp) for i in range(5))
     try:
         for s in S:
             s.start()

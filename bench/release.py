@@ -103,7 +103,7 @@ def measure(cases: list[Case]) -> dict[Case, list[list[float]]]:
         A.tmp = stack.enter_context(tempfile.TemporaryDirectory(prefix="lockbench"))
         first_port = free_base_port()
         ports = list(range(first_port, first_port + 5))
-        for server in map(Server, ports):
+        for server in (Server(port, A.tmp) for port in ports):
             stack.callback(server.kill)
             server.start()
         for number in range(A.rounds):

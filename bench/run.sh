@@ -2,7 +2,7 @@
 # Prepares what the selected peers need (their packages at the versions pinned here; quorlock's own, built by the Makefile and
 # installed as a user would) and runs the benchmark.
 # Usage: bench/run.sh [bench.py options], e.g. --tests uncontended,quorum-faults --peers 'quorlock-*,redlock5'
-# Or, to run nothing: bench/run.sh --prepare NEED..., with the `needs` of peers.json
+# Or, to run nothing: bench/run.sh --prepare NEED..., with the `needs` of peers.json or of features.py --needs
 # PROFILE (release) is the cargo profile of the Rust code; BENCH_CACHE (target/bench-cache) keeps what was prepared.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -37,16 +37,29 @@ rust_worker() { # project, binary, cargo options...: in the workspace's target f
 
 packages() { make -C "$root" --no-print-directory PROFILE="$profile" "$@"; }
 
-java_worker() { # name, main class, Maven options...: compiled against its dependencies and any jars of quorlock in its lib folder
-  local dir=$cache/env/$1 sources=$here/workers/java main=$2; shift 2
+java_libraries() { # name, Maven options...: copied into its lib folder, beside any jars of quorlock
+  local dir=$cache/env/$1 pom=$here/workers/java/pom.xml; shift
   mkdir -p "$dir/lib"
-  if ! cmp -s "$sources/pom.xml" "$dir/.have"; then
-    find "$dir/lib" -name '*.jar' ! -name 'quorlock*' -delete
-    mvn --batch-mode --quiet -f "$sources/pom.xml" "$@" dependency:copy-dependencies -DoutputDirectory="$dir/lib"
-    cp "$sources/pom.xml" "$dir/.have"
-  fi
-  rm -rf "$dir/classes"
-  javac --release 25 -Xlint:all -Werror -cp "$dir/lib/*" -d "$dir/classes" "$sources"/driver/*.java "$sources/$main.java"
+  cmp -s "$pom" "$dir/.have" && return
+  find "$dir/lib" -name '*.jar' ! -name 'quorlock*' -delete
+  mvn --batch-mode --quiet -f "$pom" "$@" dependency:copy-dependencies -DoutputDirectory="$dir/lib"
+  cp "$pom" "$dir/.have"
+}
+
+java_classes() { # name, class path, sources...
+  rm -rf "$cache/env/$1/classes"
+  javac --release 25 -Xlint:all -Werror -cp "$2" -d "$cache/env/$1/classes" "${@:3}"
+}
+
+java_worker() { # name, main class, Maven options...
+  java_libraries "$1" "${@:3}"
+  java_classes "$1" "$cache/env/$1/lib/*" "$here"/workers/java/driver/*.java "$here/workers/java/$2.java"
+}
+
+c_worker() { # binary, source: linked with the library that ours-c has installed
+  # shellcheck disable=SC2046
+  cc -std=c23 -O2 -Wall -Wextra -Werror -o "$cache/bin/$1" "$here/workers/$2" -pthread \
+    $(PKG_CONFIG_PATH=$cache/ours-c/lib/pkgconfig pkg-config --cflags --libs quorlock) -Wl,-rpath,"$cache/ours-c/lib"
 }
 
 prepare() {
@@ -84,9 +97,15 @@ prepare() {
     ours-cli) packages cli DIST="$cache/bin" ;;
     ours-c)
       packages install PREFIX="$cache/ours-c" DESTDIR=
-      # shellcheck disable=SC2046
-      cc -std=c23 -O2 -Wall -Wextra -Werror -o "$cache/bin/bench-ours-c" "$here/workers/ours.c" -pthread \
-        $(PKG_CONFIG_PATH=$cache/ours-c/lib/pkgconfig pkg-config --cflags --libs quorlock) -Wl,-rpath,"$cache/ours-c/lib" ;;
+      c_worker bench-ours-c ours.c ;;
+    # These steps leave quorlock's packages as they are, so they can be added to the cache of another commit.
+    features-py) venv "$1" redis==8.2.1 hiredis==3.5.0 limits==5.8.0 ;;
+    # Only the beta of redlock 5 has `using`.
+    features-node) node_project "$1" ioredis@6.2.0 rate-limiter-flexible@11.10.0 redis-semaphore@6.0.0 redlock@5.0.0-beta.2 ;;
+    features-java)
+      java_libraries "$1" -Ppeers,features
+      java_classes "$1" "$cache/env/$1/lib/*:$cache/env/ours-java/lib/quorlock.jar" "$here"/workers/features/*.java ;;
+    features-c) c_worker bench-features-c features/ours.c ;;
   esac
 }
 

@@ -17,6 +17,11 @@ bench-release: setup-redis ## compare the speed with the last release's, in unde
 	$(REQUIRE_GIT)
 	BASE='$(strip $(BASE))' CANDIDATE='$(strip $(CANDIDATE))' bench/release.sh --rounds $(or $(ROUNDS),12) --peers '$(or $(PEERS),quorlock-*)'
 
+.PHONY: bench-features
+bench-features: setup-redis ## benchmark every feature against the fastest peer of each language, in under 10 minutes after the build (FEATURES: see bench/README.md)
+	needs=$$($(PYTHON) -B bench/features.py --needs $(FEATURES)); BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare $$needs
+	$(PYTHON) -B bench/features.py --cache $(TARGET)/bench-cache --out $(TARGET)/bench/features.md $(FEATURES)
+
 .PHONY: bench-stores
 bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark latency and handoff on the backends other than Redis against their native locks
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)

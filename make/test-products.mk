@@ -41,5 +41,6 @@ test-faults: setup-redis setup-databases wheel npm clib jar testbed ## kill, pau
 .PHONY: test-bench
 test-bench: setup-redis setup-databases testbed wheel npm clib jar ## run a short benchmark, and check its cost limits
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
-	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --prepare sale
+	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --prepare features-py features-node features-java features-c sale
+	$(PYTHON) -B bench/features.py --quick --cache $(TARGET)/bench-ci --out $(TARGET)/bench/quick/features.md
 	$(PYTHON) -B bench/sale.py --quick --cache $(TARGET)/bench-ci --out $(TARGET)/bench/quick

@@ -20,7 +20,7 @@ PROCESSES, TASKS = 4, 32
 def cluster(count: int) -> Iterator[list[Server]]:
     """Run a cluster of this many primaries, which share the slots evenly."""
     base = free_base_port()
-    nodes = [Server(base + i, "--cluster-enabled", "yes", "--cluster-config-file", f"nodes-{base + i}.conf") for i in range(count)]
+    nodes = [Server(base + i, A.tmp, "--cluster-enabled", "yes", "--cluster-config-file", f"nodes-{base + i}.conf") for i in range(count)]
     try:
         for i, node in enumerate(nodes):
             node.start()

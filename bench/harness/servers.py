@@ -9,8 +9,6 @@ import sys
 import threading
 import time
 
-from .options import A
-
 S = []  # the five of this run
 
 
@@ -25,13 +23,13 @@ def free_base_port():
 
 
 class Server:
-    def __init__(self, port, *args):
-        self.port, self.args, self.p = port, args, None
+    def __init__(self, port, folder, *args):
+        self.port, self.folder, self.args, self.p = port, folder, args, None
 
     def start(self):
         self.p = subprocess.Popen(
             ["redis-server", "--port", str(self.port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
-             "--dir", A.tmp, "--loglevel", "warning", *self.args], stdout=subprocess.DEVNULL)
+             "--dir", self.folder, "--loglevel", "warning", *self.args], stdout=subprocess.DEVNULL)
         end = time.time() + 5
         while time.time() < end and self.p.poll() is None:
             with contextlib.suppress(OSError):

@@ -1,5 +1,6 @@
 /* C worker for quorlock, through libquorlock (protocol: ../README.md). One thread a waiter. */
 #define _POSIX_C_SOURCE 200809L
+#include "protocol.h"
 #include <pthread.h>
 #include <quorlock.h>
 #include <stdarg.h>
@@ -16,23 +17,7 @@
 
 static quorlock_client *client;
 
-static void die(const char *why) {
-    fprintf(stderr, "%s\n", why);
-    exit(1);
-}
-
-static void *must(void *allocated) {
-    if (!allocated) die("out of memory");
-    return allocated;
-}
-
 /* ---- time */
-
-static int64_t now(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return t.tv_sec * INT64_C(1000000000) + t.tv_nsec;
-}
 
 static void sleep_until(int64_t ns) {
     struct timespec t = {.tv_sec = ns / 1000000000, .tv_nsec = ns % 1000000000};
@@ -46,32 +31,7 @@ static int64_t cpu_us(void) {
     return (r.ru_utime.tv_sec + r.ru_stime.tv_sec) * INT64_C(1000000) + r.ru_utime.tv_usec + r.ru_stime.tv_usec;
 }
 
-/* ---- the flat JSON of the protocol: names occur once, strings hold no escapes */
-
-static const char *find(const char *json, const char *name) {
-    char quoted[64];
-    snprintf(quoted, sizeof quoted, "\"%s\":", name);
-    const char *at = strstr(json, quoted);
-    return at ? at + strlen(quoted) + strspn(at + strlen(quoted), " ") : NULL;
-}
-
-/* `fallback` if it is missing or null */
-static int64_t number(const char *json, const char *name, int64_t fallback) {
-    const char *at = find(json, name);
-    char *end = NULL;
-    long long value = at ? strtoll(at, &end, 10) : 0;
-    return at && end != at ? value : fallback;
-}
-
-static void string(const char *json, const char *name, char *out, size_t size) {
-    const char *at = find(json, name);
-    size_t length = at && *at == '"' ? strcspn(at + 1, "\"") : size;
-    if (length >= size) die("bad string in the command");
-    memcpy(out, at + 1, length);
-    out[length] = '\0';
-}
-
-/* free() the result */
+/* ---- a list of numbers in a command: free() the result */
 static int64_t *numbers(const char *json, const char *name, size_t *count) {
     const char *at = find(json, name);
     if (!at || *at != '[') die("bad list in the command");

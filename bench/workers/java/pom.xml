@@ -38,6 +38,16 @@
       </dependencies>
     </profile>
     <profile>
+      <id>features</id>
+      <dependencies>
+        <dependency>
+          <groupId>redis.clients</groupId>
+          <artifactId>jedis</artifactId>
+          <version>8.0.2</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>sale</id>
       <dependencies>
         <dependency>

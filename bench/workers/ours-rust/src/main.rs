@@ -2,10 +2,12 @@
 
 #[path = "../../driver.rs"]
 mod driver;
+mod features;
 mod verbs;
 
 use driver::{Adapter, Work};
 use quorlock::{Client, ClientOptions, Error, Lease, Wait};
+use std::cell::RefCell;
 use std::time::Duration;
 
 #[derive(Clone)]
@@ -42,15 +44,18 @@ fn main() {
         server_timeout: cfg["server_timeout_ms"].as_u64().map(Duration::from_millis),
         ..Default::default()
     };
-    let ours = Ours(Client::with_options(driver::urls(&cfg), options).expect("the harness gives good options"));
+    let ours = Ours(Client::with_options(driver::urls(&cfg), options.clone()).expect("the harness gives good options"));
     let rt = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     if cfg["unattached"] != true {
         rt.block_on(async { quorlock::attach_runtime() });
     }
     let client = ours.0.clone();
     let info = format!("quorlock {}, redis-rs 1.8.1, tokio 1.54.1", quorlock::VERSION);
-    driver::main(rt, ours, &info, |rt, command| {
-        let n = command["n"].as_u64().filter(|_| command["cmd"] == "verbs")?;
-        Some(verbs::run(rt, &client, &driver::urls(&cfg)[0], n as usize))
+    let features = RefCell::new(features::Features::default());
+    driver::main(rt, ours, &info, |rt, command| match command["cmd"].as_str()? {
+        "verbs" => Some(verbs::run(rt, &client, &driver::urls(&cfg)[0], command["n"].as_u64()? as usize)),
+        "setup" => Some(features.borrow_mut().set_up(command, &options)),
+        "calls" => Some(features.borrow().calls(rt, command)),
+        _ => None,
     });
 }
