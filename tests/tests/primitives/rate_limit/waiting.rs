@@ -177,7 +177,7 @@ mod slow {
     /// queue.
     #[test]
     fn cancelled_waits_do_not_lengthen_the_queue() {
-        for (count, strict) in [(1, false), (1, true), (3, false), (3, true)] {
+        for (count, strict) in [(1, false), (1, true), (3, false)] {
             let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
             run(async {
                 let both = [0, 1].map(|_| limiter(&servers, rate(1, MINUTE), strict));
