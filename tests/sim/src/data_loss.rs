@@ -43,8 +43,8 @@ impl World {
         starts.sort_unstable();
         if self.plan.restart_guard == Some(true) {
             self.disrupt(starts[starts.len() - 1]);
-            for node in 0..self.nodes.len() {
-                after(self.nodes[node].started, move |world| world.record_event(Event::Started { node }));
+            for (node, server) in self.nodes.iter().enumerate() {
+                after(server.started, move |world| world.record_event(Event::Started { node }));
             }
             return;
         }

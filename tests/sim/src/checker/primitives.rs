@@ -55,7 +55,7 @@ fn lock_delay(trace: &Trace) -> Verdict {
                 "lock delay: call {call} follows {before} too soon"
             );
         }
-        last = Some((call, until)).filter(|_| until > at).or(last);
+        last = (until > at).then_some((call, until)).or(last);
     }
     Ok(())
 }
