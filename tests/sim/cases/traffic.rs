@@ -67,9 +67,9 @@ async fn clients(count: usize) -> Vec<Process> {
 }
 
 /// Offers `rate` calls a second at random times, and returns the grants a second. No call is left afterwards.
-async fn offer(clients: &[Process], primitive: Primitive, rate: f64, give_up: GiveUp) -> f64 {
+async fn offer(clients: &[Process], primitive: Primitive, rate: f64, give_up: GiveUp, mut seed: u64) -> f64 {
     let (start, grants, holders) = (Stopwatch::start(), Rc::new(RefCell::new(Vec::new())), Rc::new(Cell::new(0)));
-    let (mut seed, mut due, mut calls) = (1u64, 0.0, Vec::new());
+    let (mut due, mut calls) = (0.0, Vec::new());
     let mut random = || {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 11) as f64 / (1u64 << 53) as f64
@@ -115,9 +115,13 @@ async fn offer(clients: &[Process], primitive: Primitive, rate: f64, give_up: Gi
 
 /// Asserts that at 2 and at 10 times its capacity, the primitive makes this share of the grants that it makes without timeouts.
 async fn assert_share(share: f64, clients: &[Process], primitive: Primitive) {
-    let capacity = offer(clients, primitive, 30.0 * f64::from(primitive.holders()), GiveUp::Never).await;
+    let capacity = offer(clients, primitive, 30.0 * f64::from(primitive.holders()), GiveUp::Never, 1).await;
     for load in [2.0, 10.0] {
-        let grants = offer(clients, primitive, load * capacity, GiveUp::Timeout).await;
+        // One client is so close to its bound that the arrival times of a single run would decide.
+        let (runs, mut grants) = (if clients.len() == 1 { 4 } else { 1 }, 0.0);
+        for seed in 1..=runs {
+            grants += offer(clients, primitive, load * capacity, GiveUp::Timeout, seed).await / runs as f64;
+        }
         println!(
             "{primitive:?} in {} clients at {load} times {capacity:.1}/s: {:.2}",
             clients.len(),
@@ -269,7 +273,7 @@ mod slow {
         case(Single, async || {
             let (clients, capacity) = (clients(4).await, 1000.0 / (HOLD + 2 * ROUND_TRIP) as f64);
             for load in [2.0, 10.0] {
-                let share = offer(&clients, Lock, load * capacity, GiveUp::Cancel).await / capacity;
+                let share = offer(&clients, Lock, load * capacity, GiveUp::Cancel, 1).await / capacity;
                 println!("cancelled at {load} times {capacity:.1}/s: {share:.2}");
             }
         });
