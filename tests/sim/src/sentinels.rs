@@ -85,6 +85,10 @@ fn hang(world: &mut World) {
     for id in world.connections_where(|connection| NODES.contains(&connection.node)) {
         world.connections[id].delivers_replies = false;
     }
+    // A client goes on without a missing replica only once the sentinels have answered, on a new connection.
+    if world.nodes[world.primaries[0]].replicated.is_none() {
+        world.disrupt(0);
+    }
 }
 
 impl World {
