@@ -5,8 +5,10 @@
 local state_key, metadata_key = unpack(KEYS)
 local n, max_n, max_wait_us, limit, period_us, burst, limit_id = unpack(ARGV)
 n, max_n, max_wait_us = tonumber(n), tonumber(max_n), tonumber(max_wait_us)
+-- include lib/clock.lua
+-- include lib/mistyped.lua
 -- include lib/bucket.lua
-local bucket = bucket_load(state_key, metadata_key, limit, period_us, burst, limit_id)
+local bucket = bucket_load(state_key, metadata_key, limit, period_us, limit_id, burst)
 if bucket.err then return bucket end
 local wait_us = n > 0 and bucket_wait(bucket, n) or 0
 local allowed, taken, position = wait_us <= max_wait_us, 0, 0

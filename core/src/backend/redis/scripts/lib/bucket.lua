@@ -11,7 +11,8 @@
 --   floor      The time of the last reservation under another limit. No request is served before it.
 --   cancelled  How many reservations were cancelled in the middle of the queue. Each leaves a gap (from, to).
 --   full_at    The absolute time at which a limit with another period is full. A faster limit of the same name must not refill it earlier.
--- include lib/fence.lua
+--
+-- Needs lib/clock.lua and lib/mistyped.lua.
 local MAX_GAPS, MAX_OTHER_PERIODS = 500, 8
 
 -- The time of the last reservation. It is negative if nobody waits.
@@ -64,7 +65,7 @@ local function format_other_periods(bucket)
 end
 
 -- Returns the bucket, or an error. If its `dirty` field is set, it must be stored even if no token is taken.
-local function bucket_load(key, metadata_key, limit, period, burst, limit_id)
+local function bucket_load(key, metadata_key, limit, period, limit_id, burst)
   local interval = period / limit
   local bucket = {
     key = key, metadata_key = metadata_key, config = limit .. ' ' .. period .. ' ' .. burst, limit_id = limit_id, creator_id = limit_id,

@@ -1,24 +1,9 @@
--- The server's clock, and fencing tokens. A fence is a time in microseconds, so it keeps growing even if its key is lost.
+-- Fencing tokens. A fence is a time in microseconds, so it keeps growing even if its key is lost.
+-- include lib/clock.lua
 -- include lib/mistyped.lua
 
 -- The TTL of a fence key is refreshed when it would outlive the lock by less than this (12 h).
 local FENCE_MARGIN_MS = 43200000
-
-local clock, clock_string
--- The server's time. It is read once per script run.
-local function now_us()
-  if not clock then
-    local time = redis.call('TIME')
-    clock, clock_string = time[1] * 1000000 + time[2], time[1] .. string.sub('00000' .. time[2], -6)
-  end
-  return clock
-end
-
--- Formats an integer. Formatting is slow, so the current time reuses the string that TIME returned.
-local function format_int(n)
-  if type(n) == 'string' then return n end
-  return n == clock and clock_string or string.format('%.0f', n)
-end
 
 -- The TTL of a fence key in ms: retention_ms (default 24 h) after the lock's expiry or the fence's own time, whichever is later. Only a
 -- client that acquires for itself passes retention_ms. In a handoff, the releaser cannot know the waiter's keep_fence.

@@ -1,4 +1,4 @@
--- A strict rate limit, implemented as a sliding-window log of when used tokens expire and become available again. Needs lib/fence.lua.
+-- A strict rate limit, implemented as a sliding-window log of when used tokens expire and become available again.
 -- Expiry times are rounded up to a 64th of the period, so the log consists of few groups. Times are in microseconds. Stored times are
 -- absolute, and all others are relative to now.
 --
@@ -10,6 +10,8 @@
 --   span        The period that the stored expiry times assume. It is the longest in use, so that every limit sees its whole window.
 --   span_until  When the last token expires that a limit with that longest period took.
 --   cancelled   How many reservations were cancelled in the middle of the queue.
+--
+-- Needs lib/clock.lua and lib/mistyped.lua.
 
 -- With this many groups, further reservations are refused, because the log would be slow to read.
 local MAX_GROUPS = 1000
@@ -36,16 +38,46 @@ local function parse_groups(window, list, now, last, writer_period, span)
   end
 end
 
+-- Most calls change only the latest group, and parsing and formatting the others would take most of their time. So this only counts
+-- those, and keeps them as text in `older`. The groups start at `from`. Returns the text of the latest, and the number of the older ones.
+local function keep_older_as_text(window, state, from, now)
+  while true do
+    local _, to, expiry = string.find(state, '^ (%d+) %d+', from)
+    if not to then return '', 0 end
+    if expiry - now > 0 then break end
+    from = to + 1
+  end
+  local latest = string.match(state, ' %d+ %d+$', -40) or ''
+  local older, used, size = string.sub(state, from, -#latest - 1), 0, 0
+  -- `%b` skips from one space to the next, several times as fast as `%d+` would.
+  for count in string.gmatch(older, '%b  (%d+)') do used, size = used + count, size + 1 end
+  window.older, window.used = older, used
+  return latest, size
+end
+
+-- Parses the older groups until they have n tokens, or all of them. Returns them, followed by the rest if all were parsed.
+local function first_groups(window, n)
+  local groups, now = {}, now_us()
+  for expiry, count in string.gmatch(window.older, ' (%d+) (%d+)') do
+    groups[#groups + 1], n = {expiry = expiry - now, count = tonumber(count)}, n - count
+    if n <= 0 then return groups end
+  end
+  for _, group in ipairs(window.groups) do groups[#groups + 1] = group end
+  window.groups, window.older = groups, ''
+  return groups
+end
+
 -- Returns the log, or an error. If its `dirty` field is set, it must be stored even if no token is taken.
 local function window_load(key, metadata_key, limit, period, limit_id)
   local window = {
     key = key, metadata_key = metadata_key, limit_id = limit_id, limit = tonumber(limit), period = tonumber(period),
-    slot = math.ceil(period / 64), groups = {}, past = {}, used = 0, last = 0, offset = 0, span_until = 0, cancelled = 0,
+    slot = math.ceil(period / 64), older = '', groups = {}, past = {},
+    used = 0, last = 0, offset = 0, span_until = 0, cancelled = 0,
   }
   local state = redis.pcall('GET', key)
   if not state then return window end
   if type(state) == 'table' then return type_error(state, 'NOTARATE', key) end
-  local written, creator_id, last, list = string.match(state, '^(%d+) (%d+) (%d+)( .*)$')
+  local _, list_start, written, creator_id, last = string.find(state, '^(%d+) (%d+) (%d+) ')
   if not written then return redis.error_reply('NOTARATE string ' .. key) end
   -- If the clock was set back, assume that no time has passed since the write.
   local now = math.max(now_us(), tonumber(written))
@@ -60,13 +92,17 @@ local function window_load(key, metadata_key, limit, period, limit_id)
     if window.last > 0 and writer_period == window.period and window.offset == 0 then window.cancelled = tonumber(cancelled) end
   else
     -- An earlier version wrote last. Its latest group expires one of its periods after `last`, which reveals a longer period.
-    local latest = tonumber(string.match(list, ' (%d+) %d+$') or last)
+    local latest = tonumber(string.match(state, ' (%d+) %d+$', list_start) or last)
     writer_period, span = window.period, window.period
     if latest - last > window.period + window.slot then
       writer_period, window.offset, window.span_until = latest - last, latest - last - window.period, latest - now
     end
   end
-  parse_groups(window, list, now, last - now, writer_period, span)
+  local needs_conversion = window.dirty or span ~= window.period or writer_period > window.period
+  local list, older_size = nil, 0
+  if not needs_conversion then list, older_size = keep_older_as_text(window, state, list_start, now) end
+  parse_groups(window, list or string.sub(state, list_start), now, last - now, writer_period, span)
+  window.is_full = older_size + #window.groups >= MAX_GROUPS
   return window
 end
 
@@ -77,18 +113,19 @@ local function window_full_in(window) return window.groups[1] and window.groups[
 local function window_store(window)
   local now, latest, reply = now_us(), window.groups[#window.groups] or window.past[#window.past]
   if latest then
-    local state = {format_int(now), window.limit_id, format_int(now + window.last)}
+    local words = {''}
     local ttl_ms = format_int(math.ceil((latest.expiry + window.offset) / 1000))
     for _, groups in ipairs({window.past, window.groups}) do
       for _, group in ipairs(groups) do
-        state[#state + 1] = format_int(now + group.expiry + window.offset)
-        state[#state + 1] = format_int(group.count)
+        words[#words + 1] = format_int(now + group.expiry + window.offset)
+        words[#words + 1] = format_int(group.count)
       end
     end
     local span_until = now + (window.offset > 0 and window.span_until or latest.expiry)
     local metadata =
-      string.format('%.0f %.0f %.0f %.0f %.0f', now, window.period, window.period + window.offset, span_until, window.cancelled)
-    reply = redis.pcall('SET', window.key, table.concat(state, ' '), 'PX', ttl_ms)
+      string.format('%s %.0f %.0f %.0f %.0f', clock_string, window.period, window.period + window.offset, span_until, window.cancelled)
+    local state = clock_string .. ' ' .. window.limit_id .. ' ' .. format_int(now + window.last) .. window.older .. table.concat(words, ' ')
+    reply = redis.pcall('SET', window.key, state, 'PX', ttl_ms)
     if not reply.err then redis.pcall('SET', window.metadata_key, metadata, 'PX', ttl_ms) end
   else
     reply = redis.pcall('DEL', window.key, window.metadata_key)
@@ -98,7 +135,7 @@ end
 
 -- The earliest time at which n tokens fit between the reservations: for one period from then, at most limit - n other tokens are in use.
 local function first_opening(window, n)
-  local groups, length = window.groups, math.ceil(window.period / window.slot) * window.slot
+  local groups, length = first_groups(window, math.huge), math.ceil(window.period / window.slot) * window.slot
   local at, in_use, i = 0, n, 1
   for _, group in ipairs(groups) do
     -- Because of rounding, a group that was taken without waiting may have started up to a slot earlier than it appears to.
@@ -116,7 +153,8 @@ end
 local function window_wait(window, n)
   if window.cancelled >= 2 then return first_opening(window, n) end
   local free, wait = window.limit - window.used, window.last
-  for _, group in ipairs(window.groups) do
+  if free >= n then return wait end
+  for _, group in ipairs(first_groups(window, n - free)) do
     if free >= n then break end
     free, wait = free + group.count, math.max(window.last, group.expiry)
   end
@@ -134,8 +172,9 @@ local function window_expiry(window, at) return math.ceil((now_us() + at + windo
 
 -- Takes n tokens for use at the time `at`. Returns their position, which is their expiry time.
 local function window_take(window, n, at)
-  local groups, i = window.groups, #window.groups
-  local expiry = window_expiry(window, at)
+  local groups, expiry = window.groups, window_expiry(window, at)
+  if expiry < window_full_in(window) then groups = first_groups(window, math.huge) end
+  local i = #groups
   while i > 0 and groups[i].expiry > expiry do i = i - 1 end
   if i > 0 and groups[i].expiry == expiry then
     groups[i].count = groups[i].count + n
@@ -152,7 +191,7 @@ end
 local function window_refund(window, n, position, taken_at)
   if taken_at and taken_at + window.period <= 0 then return end
   local remaining, earliest = {}, taken_at and taken_at + window.period or 0
-  for _, group in ipairs(window.groups) do
+  for _, group in ipairs(first_groups(window, math.huge)) do
     if group.expiry == position or (not position and group.expiry >= earliest and group.expiry < window.period + window.slot) then
       local count = math.min(n, group.count)
       n, group.count, window.used = n - count, group.count - count, window.used - count

@@ -16,5 +16,5 @@ end
 if redis.call('EXISTS', queue_key) == 0 then return 1 end
 remove_expired(prefix)
 local head = admit_waiters(prefix, window_ms)
-if head then notify_first(prefix, next_expiry_ms(), head) end
+if head then notify_head(prefix, head) end
 return 1
