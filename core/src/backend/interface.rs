@@ -214,9 +214,11 @@ pub(crate) trait Reconciliation {
     fn sync_job(&self, keys: &JobKeys, state: &JobState) -> Response<bool>;
 }
 
-/// Acquires several locks atomically.
-pub(crate) trait MultiLock {
+/// Acquires or releases several locks atomically.
+pub(crate) trait MultiLock: Sync {
     fn acquire_all(&self, request: &AcquireAll<'_>) -> Response<AcquireAllReply>;
+    /// Like [`Locks::release`] for each exclusive lock, without a delay. Returns the indexes of the locks that their tokens did not hold.
+    fn release_all(&self, requests: &[Release<'_>], retry_for: Duration) -> Response<Vec<usize>>;
 }
 
 /// Holds locks in the format of other libraries, with any token and TTL.

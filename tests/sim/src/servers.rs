@@ -280,6 +280,7 @@ impl World {
         let script = self.script_name(command).expect("ours");
         let locks: Vec<_> = match script {
             "acquire_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
+            "release_all" => keys.iter().step_by(5).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
             "take_tokens" | "take_tokens_combined" | "touch" | "record_grace" | "inspect" | "holders" => vec![],
             "read_record" | "store_record" => vec![],
@@ -301,7 +302,7 @@ impl World {
             Reply::Error(_) if !std::mem::replace(&mut self.connections[id].got_readonly, true) => self.disrupt(0),
             _ => {}
         }
-        for ((key, token), before) in locks.into_iter().zip(before) {
+        for (index, ((key, token), before)) in locks.into_iter().zip(before).enumerate() {
             let Keyspace { published, subscriptions, .. } = &self.nodes[node].engine.keyspace;
             let subscribed = subscriptions.iter().any(|(_, by)| *by == id as u64);
             let notified: Vec<_> = published
@@ -310,8 +311,14 @@ impl World {
                 .map(<[u8]>::to_vec)
                 .collect();
             let (notified, token) = (notified.iter().map(|token| self.token(token)).collect(), self.token(token));
-            let (name, reply, after, deposed) =
-                (name_of(key), reply.clone(), self.lock(node, key), !self.is_primary(node));
+            let (script, reply) = match (script, &reply) {
+                // The checker treats it as one release for each lock.
+                ("release_all", Reply::List(words)) => {
+                    ("release", Reply::Int((!words[1..].contains(&Reply::Int(index as i64))).into()))
+                }
+                _ => (script, reply.clone()),
+            };
+            let (name, after, deposed) = (name_of(key), self.lock(node, key), !self.is_primary(node));
             let run = ScriptRun {
                 node,
                 process,

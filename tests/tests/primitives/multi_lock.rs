@@ -59,7 +59,32 @@ fn free_locks_on_one_server_take_one_command() {
         let mut monitor = servers[0].monitor();
         let lease = all(&a, &["a", "b", "c"]).acquire().await.unwrap();
         assert_eq!(monitor.count(), 1, "{:?}", monitor.commands());
+        let mut monitor = servers[0].monitor();
         lease.release().await.unwrap();
+        assert_eq!(monitor.count(), 1, "{:?}", monitor.commands());
+    });
+}
+
+#[test]
+fn a_release_of_the_most_names_hands_off_and_reports_the_lock_that_was_taken() {
+    let servers = [Server::start()];
+    run(async {
+        let (a, b) = (async_client_of(&servers), async_client_of(&servers));
+        let names = || a.lock_all((0..1000).map(|n| n.to_string()), LockOptions::default()).unwrap();
+        assert!(names().acquire().await.unwrap().release().await.unwrap());
+        assert!(leftover_keys(&servers[0]).is_empty());
+
+        let lease = names().acquire().await.unwrap();
+        let waiter = tokio::spawn(async move { b.lock("999").acquire().await.unwrap() });
+        while queue_length(&servers[0], "999") == 0 {
+            tokio::time::sleep(ms(5)).await;
+        }
+        servers[0].cmd(&["SET", "lock:{7}", "another"]);
+        let error = lease.release().await.unwrap_err();
+        assert!(error.kind() == ErrorKind::Lost && error.to_string().contains("\"7\""), "{error}");
+        assert_eq!(servers[0].cmd(&["GET", "lock:{7}"]), "another");
+        assert!(servers[0].exists("lock:{999}") && !servers[0].exists("lock:{998}"));
+        assert!(waiter.await.unwrap().fence() > lease.fence());
     });
 }
 

@@ -13,7 +13,7 @@ use crate::options::MAX_DURATION;
 use redis::Value;
 use std::time::Duration;
 
-type Decoded<T> = Result<T, BackendError>;
+pub(super) type Decoded<T> = Result<T, BackendError>;
 
 pub(super) fn succeeded(reply: Reply) -> Decoded<bool> {
     Ok(reply.code() == 1)
@@ -22,6 +22,11 @@ pub(super) fn succeeded(reply: Reply) -> Decoded<bool> {
 /// A resent release that finds no lock counts as a success, because its first copy may have released the lock.
 pub(super) fn released(reply: Reply) -> Decoded<bool> {
     Ok(reply.code() == 1 || reply.resent)
+}
+
+/// As in [`released`], no lock counts as missing if the call was resent.
+pub(super) fn not_released(reply: Reply) -> Decoded<Vec<usize>> {
+    Ok((1..).map_while(|at| reply.unsigned(at)).map(|index| index as usize).filter(|_| !reply.resent).collect())
 }
 
 pub(super) fn rewritten(reply: Reply) -> Decoded<Rewritten> {

@@ -36,14 +36,12 @@ impl Lease {
         if self.others.is_empty() {
             return release(&self.lock, self.lock.must_release_after(Event::Release)).await;
         }
-        let released = join_all(self.end_work().map(|(lock, is_due)| release(lock, is_due))).await;
-        // Report the worst result: a loss, and then any other error.
-        let rank = |result: &Result<bool>| match result {
-            Err(error) if error.kind() == ErrorKind::Lost => 3,
-            Err(_) => 2,
-            Ok(released) => i32::from(*released),
-        };
-        released.into_iter().max_by_key(rank).unwrap_or(Ok(false))
+        let due: Vec<_> = self.end_work().filter(|(_, is_due)| *is_due).map(|(lock, _)| Arc::clone(lock)).collect();
+        let (is_due, lost) = (!due.is_empty(), self.locks().filter(|lock| lock.lost_while_held().is_some()).last());
+        due.iter().for_each(drop_callback);
+        let sent = is_due.then(|| self.lock.client.process.run_to_completion(Box::pin(release_all(due))));
+        let result = OptionFuture::from(sent).await.transpose();
+        lost.map_or(result.map(|_| is_due), |lock| Err(lock.lost_error()))
     }
 
     /// Returns each lock, and whether its release is due. All of them stop being held before any reply can report a loss.
@@ -132,17 +130,27 @@ impl Lease {
 /// Starts the release if it `is_due`, and returns the result for the holder. Dropping the future does not stop it.
 fn release(lock: &Arc<HeldLock>, is_due: bool) -> impl Future<Output = Result<bool>> {
     let was_lost = lock.lost_while_held().is_some();
-    if is_due && !was_lost && !executor::in_task() {
-        // Dropping the callback here saves a switch to a callback thread.
-        lock.callback.set(None);
-    }
     let sent = is_due.then(|| {
+        drop_callback(lock);
         let (process, lock) = (lock.client.process, Arc::clone(lock));
         process.run_to_completion(Box::pin(async move { lock.release().await }))
     });
     async move {
         let result = OptionFuture::from(sent).await.transpose();
         if was_lost { Err(lock.lost_error()) } else { result.map(|_| is_due) }
+    }
+}
+
+/// Releases `locks`, and reports the worst result: a loss, and then any other error.
+async fn release_all(locks: Vec<Arc<HeldLock>>) -> Result<()> {
+    let errors = HeldLock::release_all(&locks).await.into_iter().filter_map(Result::err);
+    errors.max_by_key(|error| error.kind() == ErrorKind::Lost).map_or(Ok(()), Err)
+}
+
+/// Drops the loss callback of a lock that is about to be released. Doing that here saves a switch to a callback thread.
+fn drop_callback(lock: &Arc<HeldLock>) {
+    if lock.lost_while_held().is_none() && !executor::in_task() {
+        lock.callback.set(None);
     }
 }
 

@@ -4,15 +4,15 @@
 
 use super::held_lock::HeldLock;
 use super::machine::{Custody, End, Event, Free, LastRequest, LeaseState};
-use crate::backend::interface::Backend;
 use crate::backend::request::{LockDelay, Release};
+use crate::backend::{interface::Backend, mode::Mode};
 use crate::error::{LostReason, Result};
 use crate::lease::closing::left_locks::{ExitRelease, LeftLock};
 use crate::lease::rollback::{release_in_background, remember_release};
 use crate::quorum::votes::{self, Verdict};
 use crate::quorum::{ballot::Ballot, per_server::PerServer};
-use crate::runtime::{executor, sync::Locked};
-use futures_util::future::{join, join_all};
+use crate::runtime::{clock::Moment, executor, sync::Locked};
+use futures_util::future::{FutureExt, TryFutureExt, join, join_all};
 use std::{sync::Arc, time::Duration};
 
 /// A release that is about to be sent.
@@ -45,10 +45,46 @@ impl HeldLock {
         self.stop_requests();
         let _exclusive = self.send_exclusively().await;
         let plan = self.prepare_release().await;
-        let majority = votes::majority(client.backends.len());
         let release =
             |server: usize, it: &dyn Backend| it.release(plan.request, plan.may_hold[server].then_some(plan.retry_for));
-        let mut ballot = Ballot::send_each(client, release, |released| *released);
+        self.finish_release(&plan, Ballot::send_each(client, release, |released| *released), started).await
+    }
+
+    /// Like [`HeldLock::release`] for each lock of a multi-lock, but with one request if the backend allows that.
+    pub(crate) async fn release_all(locks: &[Arc<HeldLock>]) -> Vec<Result<()>> {
+        let (client, started) = (&locks[0].client, locks[0].client.clock.now());
+        let keys: Vec<_> = locks.iter().map(|lock| lock.keys.lock.as_str()).collect();
+        // A job's lease may combine shared locks.
+        let is_plain = |lock: &Arc<HeldLock>| {
+            lock.keys.mode == Mode::Exclusive && lock.read(|state| state.release_delay().at(started).is_zero())
+        };
+        let backend =
+            client.backends[0].multi_lock(&keys).filter(|_| client.backends.len() == 1 && locks.iter().all(is_plain));
+        let Some(backend) = backend else { return join_all(locks.iter().map(HeldLock::release)).await };
+        locks.iter().for_each(|lock| lock.stop_requests());
+        let (mut exclusive, mut plans) = (Vec::with_capacity(locks.len()), Vec::with_capacity(locks.len()));
+        for lock in locks {
+            exclusive.push(lock.send_exclusively().await);
+            plans.push(lock.prepare_release().await);
+        }
+        let requests: Vec<_> = plans.iter().map(|plan| plan.request).collect();
+        let retry_for = plans.iter().map(|plan| plan.retry_for).max().unwrap_or_default();
+        let missing = backend.release_all(&requests, retry_for).map_ok(Arc::new).shared();
+        let finished = locks.iter().zip(&plans).enumerate().map(|(index, (lock, plan))| {
+            let reply = |_: &dyn Backend| missing.clone().map_ok(move |missing| !missing.contains(&index)).boxed();
+            lock.finish_release(plan, Ballot::send(client, reply, |released| *released), started)
+        });
+        join_all(finished).await
+    }
+
+    /// Waits until `ballot` decides the release, and ends the lease.
+    async fn finish_release(
+        self: &Arc<Self>,
+        plan: &Plan<'_>,
+        mut ballot: Ballot<bool>,
+        started: Moment,
+    ) -> Result<()> {
+        let (client, majority) = (&self.client, votes::majority(self.client.backends.len()));
         // The first poll sends the release, so the successor's acquire goes out behind it.
         let wake_successor = async {
             if plan.request.delay.is_zero() {
@@ -62,7 +98,7 @@ impl HeldLock {
             self.handle(Event::LastRequest(LastRequest::Missing));
         }
         // Any earlier, a repetition could overtake the release, which would then find no lock and report a loss.
-        self.remember_release(&plan);
+        self.remember_release(plan);
         self.wait_for_other_releases().await;
         self.handle(Event::LastRequest(LastRequest::Done));
         let result = match self.read(LeaseState::end) {
