@@ -4,8 +4,11 @@ const { inside } = require('./nesting.js')
 
 // Runs `body`, then releases the lease, which `claim` has given. Gives how the body has ended, and the loss, if the lease was over before.
 async function outcome(lease, claim, body) {
-  const [ended] = await Promise.allSettled([inside(lease, claim, () => body(lease))])
-  return { ...ended, loss: await lossOf(lease) }
+  try {
+    return { status: 'fulfilled', value: await inside(lease, claim, () => body(lease)), reason: undefined, loss: await lossOf(lease) }
+  } catch (reason) {
+    return { status: 'rejected', value: undefined, reason, loss: await lossOf(lease) }
+  }
 }
 
 // The same, and gives what the body gave.
