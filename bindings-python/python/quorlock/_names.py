@@ -1,5 +1,6 @@
 """Builds the lock name for one call of a decorated function."""
 
+import functools
 import inspect
 import re
 from collections.abc import Callable, Mapping
@@ -45,8 +46,13 @@ def namer(name: Name, function: Callable[..., Any]) -> Namer:
         raise InvalidArgumentError(f"name = {excerpt(name)}: takes {missing[0]!r}, which is not a parameter of {excerpt(function)}")
     selects = exact and fixed and not missing and len(named) < len(offered.parameters)
 
+    # Binding is slow, and its success depends only on the number of arguments and on the keywords.
+    @functools.lru_cache(maxsize=64)
+    def accepts(count: int, *keywords: str) -> bool:
+        return _accepts(wanted, (None,) * count, dict.fromkeys(keywords))
+
     def name_of(args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> str:
-        if not selects and _accepts(wanted, args, kwargs):
+        if not selects and accepts(len(args), *kwargs):
             return build(*args, **kwargs)
         bound = offered.bind(*args, **kwargs)
         # The name function's own default wins over the decorated function's, as it does when it accepts the whole call.
