@@ -221,7 +221,7 @@ mod slow {
     use super::*;
 
     #[test]
-    fn closing_with_many_leases_is_one_command_each_and_a_few_warnings() {
+    fn closing_with_many_leases_frees_no_lock_and_logs_a_few_warnings() {
         in_subprocess(|_| {
             let server = Server::start();
             let client = async_client(server.url());
@@ -231,11 +231,15 @@ mod slow {
                 assert!(events("reason", "closed").is_empty());
                 let before = client.stats().servers[0].calls;
                 client.close(ms(0)).await.unwrap();
-                assert_eq!(client.stats().servers[0].calls - before, 2000);
+                assert_eq!(client.stats().servers[0].calls - before, 0);
                 assert!(leases.iter().all(|lease| lease.lost_reason().is_some()));
+                assert_eq!(leftover_keys(&server).len(), 2000);
+                for lease in leases {
+                    assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Lost);
+                }
+                eventually("the releases free the locks", || leftover_keys(&server).is_empty());
             });
             assert_eq!((events("reason", "closed").len(), events("count", "1990").len()), (10, 1));
-            assert_eq!(leftover_keys(&server), [""; 0]);
         });
     }
 }
