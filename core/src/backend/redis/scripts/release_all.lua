@@ -15,7 +15,7 @@ if #queue_keys == lock_count and redis.pcall('EXISTS', unpack(queue_keys)) == 0 
   return {1}
 end
 
-local function release(KEYS, ARGV)
+local function release(KEYS, ARGV) -- luacheck: no unused args
 -- include release.lua
 end
 local reply = {1}
