@@ -2,9 +2,9 @@
 import collections
 import os
 import random
-import select
 import signal
 import subprocess
+import threading
 import time
 
 from .machine import measured, med
@@ -28,12 +28,12 @@ def run(peer: str) -> dict[str, float | str]:
     # In its own process group, so that a timeout also ends the child of `flock` or `quorlock run`.
     with subprocess.Popen(argv, stdout=subprocess.PIPE, env=env, process_group=0) as process:
         assert process.stdout is not None
-        line, held = process.stdout.readline() if select.select([process.stdout], [], [], TIMEOUT_S)[0] else b"", time.perf_counter()
-        # `wait` with a timeout would poll, which is too coarse.
-        with open(os.pidfd_open(process.pid), "rb") as exited:
-            if not (line and select.select([exited], [], [], TIMEOUT_S)[0]):
-                os.killpg(process.pid, signal.SIGKILL)
+        # `wait` with a timeout may poll, which is too coarse.
+        timeout = threading.Timer(TIMEOUT_S, os.killpg, (process.pid, signal.SIGKILL))
+        timeout.start()
+        line, held = process.stdout.readline(), time.perf_counter()
         status, ended = process.wait(), time.perf_counter()
+        timeout.cancel()
     if line != b"held\n" or status != 0:
         return {"error": f"printed {line!r} and exited with {status}"}
     return {"held_ms": (held - started) * 1000, "exit_ms": (ended - started) * 1000}
