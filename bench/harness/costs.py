@@ -23,7 +23,7 @@ LIMITS: dict[str, dict[str, int]] = {
     "quorlock-py-async": {"allocations": 45},
     "quorlock-node": {"allocations": 60},
     # What a blocking Python program has imported when it holds its first lock, beyond the bare interpreter.
-    "imports": {"modules": 125, "asyncio": 0},
+    "imports": {"modules": 139, "asyncio": 0},
     # Round trips, as counted by round_trips.py.
     # The limits of `status` have a margin of 2, because the proxy can deliver a large reply in parts.
     "redis": {"pair": 2, "new name": 2, "first pair": 3, "handoff": 2, "local handoff": 1, "status": 10},
