@@ -14,7 +14,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "bindings-python/tests"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/testbed"))
 
 from bed import Bed
 

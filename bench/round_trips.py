@@ -24,7 +24,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-sys.path.extend(str(Path(__file__).resolve().parents[1] / folder) for folder in ("tests", "tests/support"))
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/testbed"))
 
 import stores
 from proxy import HOST, Proxy
@@ -91,7 +91,7 @@ asyncio.run(main())
 
 
 class Redis:
-    """A Redis server of the testbed, with the interface of the servers in tests/support/stores.py."""
+    """A Redis server of the testbed, with the interface of the servers in tests/testbed/stores.py."""
 
     def __init__(self) -> None:
         self.testbed = subprocess.Popen([TESTBED], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)

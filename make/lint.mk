@@ -12,9 +12,9 @@ test-lint: setup-sqlite lint-python lint-node lint-scripts ## the same as lint
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	@! grep -E '^[a-z][a-z0-9-]*:' Makefile make/*.mk | grep -v ' ## ' || { echo "these targets need a description for make help"; exit 1; }
-	$(PYTHON) tests/lint.py
+	$(PYTHON) tools/lint.py
 	$(PYTHON) tools/layers.py
-	$(PYTHON) tests/layers.py
+	$(PYTHON) tools/tests/layers.py
 	$(PYTHON) tools/circles.py
 	$(PYTHON) tools/statics.py
 	$(PYTHON) tests/sim/mutants.py --check
@@ -40,7 +40,7 @@ lint-node: bindings-node/node_modules/.made ## lint and type-check the JavaScrip
 lint-scripts: setup-lint ## lint the Lua and shell scripts that are newer than their linters
 	$(REQUIRE_GIT)
 	$(PYTHON) tools/lint_scripts.py
-	$(PYTHON) tests/script_linters.py
+	$(PYTHON) tools/tests/script_linters.py
 
 .PHONY: test-workflows
 test-workflows: setup-build ## check the GitHub workflows with actionlint

@@ -13,7 +13,7 @@ $(TARGET)/japicmp/.made: tests/compatibility/pom.xml | setup-java
 	@touch $@
 
 COMPATIBILITY_NEEDS := setup-cxx $(TARGET)/test-python/.$(PROFILE) $(BUILT)/libquorlock.so npm bindings-node/node_modules/.made
-COMPATIBILITY := QUORLOCK_BUILT=$(BUILT) $(TARGET)/test-python/bin/python -m pytest -q
+COMPATIBILITY := QUORLOCK_BUILT=$(BUILT) $(TARGET)/test-python/bin/python -m pytest -q --ignore tests/compatibility/mixed_versions
 RUST_API := tests/compatibility/test_rust.py
 
 .PHONY: test-compatibility test-compatibility-fast test-compatibility-slow test-compatibility-rust

@@ -9,7 +9,7 @@ $(REHEARSED)/SHA256SUMS: $(wildcard $(shell git ls-files 2>/dev/null))
 	tests/release/build.sh
 
 test-packages: setup-java $(REHEARSED)/SHA256SUMS ## build the packages, and check their contents
-	$(PYTHON) tests/packages.py $(REHEARSED)/python/* $(REHEARSED)/rust/*
+	$(PYTHON) tests/release/packages.py $(REHEARSED)/python/* $(REHEARSED)/rust/*
 
 REHEARSAL_TOOLS := setup-redis setup-java setup-gpg testbed tests/release/node_modules/.made $(TARGET)/release-tools/.made
 test-release: $(REHEARSAL_TOOLS) $(REHEARSED)/SHA256SUMS ## publish those packages on loopback, install them by name, and run README's examples
@@ -17,25 +17,25 @@ test-release: $(REHEARSAL_TOOLS) $(REHEARSED)/SHA256SUMS ## publish those packag
 
 .PHONY: test-examples
 test-examples: setup-redis setup-sqlite setup-tls setup-databases wheel npm testbed ## run every program in examples/, and the code blocks in README.md and docs/
-	$(PYTHON) examples/test.py
+	$(PYTHON) tests/manual/test.py
 
 .PHONY: test-git-url
 test-git-url: setup-redis testbed tests/release/node_modules/.made ## install each package from a git URL
-	tests/git_url.sh
+	tests/release/git_url.sh
 
 .PHONY: test-demo
 test-demo: demo ## run the demos, and the README's examples and the tutorial with the demo's packages
-	$(PYTHON) -B tests/after_demo.py
-	$(PYTHON) -B tests/tutorial.py
+	$(PYTHON) -B tests/manual/after_demo.py
+	$(PYTHON) -B tests/manual/tutorial.py
 	UNFENCED=1 DIST=$(DIST) PREFIX=$(TARGET)/demo/prefix PROFILE=$(PROFILE) demo/run.sh
 	DIST=$(DIST) demo/fencing.sh 15
 
 .PHONY: test-faults
 test-faults: setup-redis setup-databases wheel npm clib jar testbed ## kill, pause and partition 20 processes in five languages for a minute
-	DIST=$(DIST) PROFILE=$(PROFILE) tests/install.sh $(TARGET)/killrun
-	tests/killrun/run.sh
-	tests/workers.sh interop
-	tests/workers.sh limiter
+	DIST=$(DIST) PROFILE=$(PROFILE) tests/faults/install.sh $(TARGET)/killrun
+	tests/faults/killrun/run.sh
+	tests/faults/workers.sh interop
+	tests/faults/workers.sh limiter
 	$(TARGET)/ci/quorlock-sharing
 
 .PHONY: test-bench

@@ -43,7 +43,7 @@ PYTEST := env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 
 PYTEST_NEEDS := setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
 
 # A test with `@pytest.mark.slow` runs only in `make test-all`. The plugin marks the slow tests of the files that stay unchanged.
-PYTEST_BINDING := PYTHONPATH=tests/support $(PYTEST) -p slow_marker --strict-markers bindings-python/tests
+PYTEST_BINDING := PYTHONPATH=tests/testbed $(PYTEST) -p slow_marker --strict-markers bindings-python/tests
 
 .PHONY: test-python test-python-fast test-python-timing test-python-slow
 test-python: test-python-fast test-python-timing test-python-slow ## test the wheel in a venv: pytest, stubs and types
@@ -62,6 +62,7 @@ BACKENDS_NEED := $(OUTSIDE_NEEDS) mysql-servers setup-curator $(TARGET)/etcd-3.5
 CLI_NEEDS := $(OUTSIDE_NEEDS) $(TARGET)/integrations/.$(PROFILE)
 INTEGRATIONS_NEED := $(CLI_NEEDS) $(BUILT)/libquorlock.so $(TARGET)/orms/.$(PROFILE) bindings-node/node_modules/.compiled mysql-servers $(TARGET)/uwsgi
 TRAFFIC := tests/backends/test_traffic.py
+MANUAL := tests/manual --ignore tests/manual/recipes
 PYTEST_SUITES := $(PYTEST) --timeout 240 --ignore $(TRAFFIC)
 
 # One overloaded lock keeps its clients and its server busy on more than one core, so these run one at a time.
@@ -81,28 +82,32 @@ test-cli: $(CLI_NEEDS) ## test the `quorlock` command: the static binary, and th
 test-integrations: $(INTEGRATIONS_NEED) ## test quorlock with redis-py's own lock tests, frameworks, OpenTelemetry and Prometheus
 	$(PYTEST_SUITES) tests/integrations
 
+.PHONY: test-manual
+test-manual: $(INTEGRATIONS_NEED) ## run the manual's programs for frameworks, schedulers and backups
+	$(PYTEST_SUITES) $(MANUAL)
+
 .PHONY: test-outside test-outside-fast test-backends-fast test-cli-fast test-outside-slow
 test-outside: lint-python test-outside-fast test-outside-slow test-traffic ## run test-backends, test-cli and test-integrations
 
 test-outside-fast: test-backends-fast test-cli-fast ## the part of test-outside that is in `make test`
 
 test-backends-fast: $(OUTSIDE_NEEDS) ## the parts of test-backends and test-integrations that are in `make test`
-	$(PYTEST_SUITES) tests/backends tests/integrations -m 'not slow'
+	$(PYTEST_SUITES) tests/backends tests/integrations $(MANUAL) -m 'not slow'
 	$(PYTHON) tests/backends/mutants.py --check
 
 test-cli-fast: $(OUTSIDE_NEEDS) ## the part of test-cli that is in `make test`, and the tests of tools/
-	$(PYTEST_SUITES) tests/cli tests/tools -m 'not slow'
+	$(PYTEST_SUITES) -c tests/pytest.ini tests/cli tools/tests -m 'not slow'
 
 # One pytest run for all three, so that their tests fill each other's waits.
 test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) ## the rest of test-outside, except test-traffic
 	@$(MAKE) cli PROFILE=ci
-	$(PYTEST_SUITES) tests/backends tests/cli tests/integrations -m slow
+	$(PYTEST_SUITES) tests/backends tests/cli tests/integrations $(MANUAL) -m slow
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
 
 # The events mostly wait, so several backends run at a time.
 .PHONY: test-operations
 test-operations: $(OUTSIDE_NEEDS) setup-iproute mysql-servers $(TARGET)/etcd-3.5/.made $(TARGET)/etcd-3.7/.made ## run failures and maintenance on every backend, and check the table in docs/reference/failures.md (CELLS='etcd and slow')
-	$(PYTEST) -n 5 tests/operations $(if $(CELLS),-k '$(CELLS)')
+	$(PYTEST) -n 5 tests/faults/operations $(if $(CELLS),-k '$(CELLS)')
 
 .PHONY: store-mutants
 store-mutants: setup-curator setup-redis setup-databases testbed ## inject bugs into the database backends, and check that a test on a real server finds each
@@ -127,4 +132,4 @@ $(LAST_RELEASE_TREE)/venv/.made: $(LAST_RELEASE_TREE)/.extracted bindings-python
 last-release: $(LAST_RELEASE_TREE)/venv/.made ## build the last release's wheel, and install it into target/releases/COMMIT/venv
 
 test-mixed-versions: $(OUTSIDE_NEEDS) mysql-servers last-release ## test that this version and the last release share every primitive on every backend
-	$(PYTEST_SUITES) -n 4 tests/mixed_versions
+	$(PYTEST_SUITES) -n 4 tests/compatibility/mixed_versions

@@ -47,7 +47,7 @@ test-default-features: setup-redis ## run the core's unit tests and doc tests wi
 # All other builds use the tokio of Cargo.lock.
 .PHONY: test-oldest-tokio
 test-oldest-tokio: setup-redis ## run the core's unit tests with the oldest tokio that it allows
-	tests/oldest_tokio.sh $(UNIT_TESTS)
+	tests/platforms/oldest_tokio.sh $(UNIT_TESTS)
 
 test-model: setup-redis ## run the model checker
 	cargo test --profile ci -p quorlock-model --no-fail-fast -- $(THREADS)

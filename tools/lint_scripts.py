@@ -12,10 +12,10 @@ REDIS_GLOBALS = ["redis", "KEYS", "ARGV", "bit", "cjson", "cmsgpack", "struct"]
 
 
 def added_files() -> list[Path]:
-    """Returns the new files, committed or not. The copies of released scripts in tests/formats are not new."""
+    """Returns the new files, committed or not. The copies of released scripts in tests/compatibility/formats are not new."""
     listings = [["diff", "--find-renames", "--diff-filter=A", "--name-only", "-z", BASE], ["ls-files", "--others", "--exclude-standard", "-z"]]
     names = [name for words in listings for name in subprocess.check_output(["git", *words], cwd=ROOT, text=True).split("\0")]
-    return [ROOT / name for name in names if (ROOT / name).is_file() and not name.startswith("tests/formats/")]
+    return [ROOT / name for name in names if (ROOT / name).is_file() and not name.startswith("tests/compatibility/formats/")]
 
 
 def is_shell(path: Path) -> bool:

@@ -76,5 +76,5 @@ for end in "$logs"/*.end; do
     cat "$end"
 done
 grep -h 'ended with 0$' "$logs"/*.end
-"${PYTHON:-python3}" tests/counts.py "$logs" || failed=1
+"${PYTHON:-python3}" tools/counts.py "$logs" || failed=1
 exit $failed

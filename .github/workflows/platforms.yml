@@ -23,8 +23,8 @@ jobs:
         with: { python-version: "3.15" }
       - run: brew install pkgconf redis maven
       - run: make demo
-      - run: python3 -B tests/after_demo.py
-      - run: python3 -B tests/tutorial.py
+      - run: python3 -B tests/manual/after_demo.py
+      - run: python3 -B tests/manual/tutorial.py
       - run: make test
       - name: Save the README's programs, and start their server
         run: |
@@ -117,5 +117,5 @@ jobs:
           cargo test --profile ci -p quorlock-windows-tests --test scenarios -- --skip on_a_cluster:: --skip other_backends:: --skip credentials_
           python -m pytest -q bindings-python/tests/test_conformance.py -k 'test_conformance[ and not credentials_'
           node --test --test-skip-pattern=credentials_ bindings-node/tests/conformance.test.js
-          PYTHONPATH=bindings-python/tests python -m pytest -q -c bindings-python/pyproject.toml \
+          python -m pytest -q -c bindings-python/pyproject.toml \
             tests/platforms/windows/test_{command_line,exit}.py -k '(test_command_line.py and not npm) or test_rust or test_python'

@@ -1,5 +1,5 @@
 'use strict'
-// Fenced writes to real databases: PostgreSQL and MariaDB (by ../../tests/databases.py), and SQLite.
+// Fenced writes to real databases: PostgreSQL and MariaDB (by ../../tests/testbed/databases.py), and SQLite.
 const assert = require('node:assert/strict')
 const { spawn } = require('node:child_process')
 const { once } = require('node:events')
@@ -23,7 +23,7 @@ let folder // with the files of SQLite
 let where // what tells a connection to each kind of database where it is
 
 before(async () => {
-  rig = spawn('python3', [join(package_, '..', 'tests', 'databases.py')], { stdio: ['pipe', 'pipe', 'inherit'] })
+  rig = spawn('python3', [join(package_, '..', 'tests', 'testbed', 'databases.py')], { stdio: ['pipe', 'pipe', 'inherit'] })
   const [line] = await Promise.race([once(createInterface({ input: rig.stdout }), 'line'), once(rig, 'exit')])
   const { postgresql, mariadb } = JSON.parse(line)
   folder = mkdtempSync(join(tmpdir(), 'quorlock-'))

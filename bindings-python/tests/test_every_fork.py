@@ -1,6 +1,7 @@
 """Forks at each line of the package that the operations reach. The child must be able to repeat the operation. See `every_fork.py`."""
 # mypy: ignore-errors
 
+import os
 import subprocess
 import sys
 
@@ -11,7 +12,8 @@ from tables import FORMS, verdict
 
 def enumerate_forks(request, url, form, forker, with_telemetry, *operations):
     arguments = url, form, forker, str(with_telemetry), *operations
-    done = subprocess.run([sys.executable, "-B", every_fork.__file__, *arguments], stdout=subprocess.PIPE, text=True, check=True)
+    env = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+    done = subprocess.run([sys.executable, "-B", every_fork.__file__, *arguments], env=env, stdout=subprocess.PIPE, text=True, check=True)
     forks, *problems = done.stdout.splitlines()
     verdict(request, int(forks), problems)
 

@@ -1,4 +1,4 @@
-"""`quorlock.sql` against real databases: PostgreSQL and MariaDB as tests/databases.py starts them, and SQLite."""
+"""`quorlock.sql` against real databases: PostgreSQL and MariaDB as tests/testbed/databases.py starts them, and SQLite."""
 
 import asyncio
 import importlib
@@ -94,7 +94,7 @@ def connect(kind: str, where: Mapping[str, Any], autocommit: bool = False, **opt
 def servers() -> Iterator[dict[str, dict[str, Any]]]:
     """Where PostgreSQL and MariaDB are."""
     pipe = subprocess.PIPE
-    command = [sys.executable, str(ROOT / "tests/databases.py")]
+    command = [sys.executable, str(ROOT / "tests/testbed/databases.py")]
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
         yield json.loads(line(process))
         process.communicate(timeout=60)
@@ -1126,7 +1126,7 @@ with quorlock.Client(url) as client:
 
 def late_write(url: str, client: quorlock.Client, database: Database) -> None:
     """A holder is frozen past its TTL, the next one writes, and the first one goes on."""
-    code = f"import sys; sys.path.insert(0, {str(Path(__file__).parent)!r})\n{LATE}"
+    code = f"import sys; sys.path[:0] = {[str(Path(__file__).parent), str(ROOT / 'tests/testbed')]!r}\n{LATE}"
     holder = python(code, url, database.kind, json.dumps(database.where))
     try:
         fence = int(line(holder))

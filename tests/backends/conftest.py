@@ -1,6 +1,5 @@
-"""Fixtures for the backends other than Redis. support/shared_fixtures.py has `server`, `url`, `bed` and `start`."""
+"""Fixtures for the backends other than Redis. testbed/shared_fixtures.py has `server`, `url`, `connect`, `bed` and `start`."""
 
-import contextlib
 import os
 import shutil
 import subprocess
@@ -13,21 +12,8 @@ import pytest
 import quorlock
 from databases import HOST, PASSWORD
 from programs import eventually
-from shared_fixtures import LAUNCHERS
 
 from .helpers import KEY
-
-
-@pytest.fixture
-def start_server(backend, stack):
-    """Starts a server for this test alone, with these options."""
-    return lambda *options, **named: stack.enter_context(contextlib.closing(LAUNCHERS[backend](*options, **named)))
-
-
-@pytest.fixture
-def connect(url, stack, pool):
-    """Creates a client whose timeouts suit a loaded machine. It is closed before `pool` waits for its threads."""
-    return lambda url=url, **options: stack.enter_context(quorlock.Client(url, **{"wait": 40, "server_timeout": 3} | options))
 
 
 @pytest.fixture

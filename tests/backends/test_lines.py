@@ -192,7 +192,7 @@ def test_waiters_share_a_lease_that_no_holder_uses_and_that_keeps_no_stray_key(b
 
 @on_backends("postgresql")
 def test_waiters_keep_their_rows_on_schema_version_3_and_through_its_upgrade(backend, server, url, drop_schema, connect):
-    server.sql((ROOT / "tests/formats/3/postgresql.sql").read_text())
+    server.sql((ROOT / "tests/compatibility/formats/3/postgresql.sql").read_text())
     server.sql("GRANT USAGE ON SCHEMA quorlock TO app; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO app")
 
     def first_expiry():

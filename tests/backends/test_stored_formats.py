@@ -1,4 +1,4 @@
-"""Data of every earlier format opens. tests/formats/README.md lists the formats, and the other tests of each."""
+"""Data of every earlier format opens. tests/compatibility/formats/README.md lists the formats, and the other tests of each."""
 
 import base64
 import contextlib
@@ -21,7 +21,7 @@ from znodes import digest
 
 from .helpers import KEY, SCHEMA_VERSION, SCHEMA_VERSION_QUERY
 
-FORMATS = ROOT / "tests/formats"
+FORMATS = ROOT / "tests/compatibility/formats"
 TOKEN = "50185cf9f85146529de4c5bddf2485af.9f2c1e7ab4d05c83e6f1a2b3c4d5e6f708192a3b"
 TTL_MS = 600_000
 RESULT_KEY, RESULT = "lock:{mail}:result", "1750000320000007+sent"

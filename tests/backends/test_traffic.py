@@ -40,7 +40,7 @@ def test_an_overloaded_shared_lock_stays_in_use(far_url, primitive):
 @on_backends("postgresql")
 @pytest.mark.parametrize("version", [2, 3])
 def test_an_overloaded_lock_stays_in_use_on_an_older_schema(server, far_url, drop_schema, version):
-    server.sql("SET check_function_bodies = off;" + (ROOT / f"tests/formats/{version}/postgresql.sql").read_text())
+    server.sql("SET check_function_bodies = off;" + (ROOT / f"tests/compatibility/formats/{version}/postgresql.sql").read_text())
     server.sql("GRANT USAGE ON SCHEMA quorlock TO app; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO app")
     assert_stays_in_use(far_url, "lock")
 

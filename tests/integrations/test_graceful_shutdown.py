@@ -18,7 +18,7 @@ from bed import ROOT
 from databases import free_port
 from programs import eventually
 
-from .pages import commands, fetch, start_django_project, write_page
+from manual.pages import commands, fetch, start_django_project, write_page
 
 pytestmark = pytest.mark.slow
 

@@ -19,5 +19,5 @@ pip --force-reinstall --ignore-requires-python "$1"
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.
 mapfile -t options < <(excluded file | sed 's|^|--ignore=bindings-python/tests/|')
 options+=(-k "not ($(excluded tests | paste -sd ' ' | sed 's/ / or /g'))")
-env -u PYTHON_GIL --default-signal PYTHONPATH=tests/support $home/bin/python -m pytest -q -n 3 --dist loadgroup -p slow_marker \
+env -u PYTHON_GIL --default-signal PYTHONPATH=tests/testbed $home/bin/python -m pytest -q -n 3 --dist loadgroup -p slow_marker \
     bindings-python/tests "${options[@]}" "${@:2}"

@@ -27,7 +27,7 @@ pytest() { env --default-signal "$python" -m pytest -q -c bindings-python/pyproj
 
 on_bun() { cd "$package" && "$RUNTIMES/bun/node_modules/binary/bin/bun" test --timeout 120000 ./tests/conformance.test.js; }
 on_deno() { cd "$package" && "$RUNTIMES/deno/bin/deno" test --allow-all --no-check tests/conformance.test.js; }
-on_processes() { PYTHONPATH=bindings-python/tests pytest tests/platforms/runtimes_processes.py; }
+on_processes() { pytest tests/platforms/runtimes_processes.py; }
 
 install
 [ $# -gt 0 ] || set -- bun deno processes

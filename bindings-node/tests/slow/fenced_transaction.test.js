@@ -15,7 +15,7 @@ let launcher
 let servers
 
 before(async () => {
-  launcher = spawn('python3', [join(package_, '..', 'tests', 'databases.py')], { stdio: ['pipe', 'pipe', 'inherit'] })
+  launcher = spawn('python3', [join(package_, '..', 'tests', 'testbed', 'databases.py')], { stdio: ['pipe', 'pipe', 'inherit'] })
   const [line] = await Promise.race([once(createInterface({ input: launcher.stdout }), 'line'), once(launcher, 'exit')])
   servers = JSON.parse(line)
 })

@@ -46,7 +46,7 @@ def test_the_database_owner_can_dump_a_schema_that_an_administrator_installed(se
 
 
 def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, pool):
-    first = (ROOT / "tests/formats/2/postgresql.sql").read_text()
+    first = (ROOT / "tests/compatibility/formats/2/postgresql.sql").read_text()
     server.sql(f"SET check_function_bodies = off; {first}; {GRANTS.format('app')}")
     token = "0" * 73
     server.sql(f"SET ROLE app; SELECT quorlock.take('{KEY}', '{token}', {2**32}, {2**32}, 600000000, 'old', NULL, 1000000)")
@@ -66,7 +66,7 @@ def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, poo
 @pytest.mark.parametrize("stored_format", [5, 6, 7])
 def test_the_callers_of_a_released_format_share_the_queue_with_this_version(server, url, drop_schema, connect, pool, stack, stored_format):
     """Format 5 has schema version 4, and the later formats have the version of their number."""
-    server.sql((ROOT / f"tests/formats/{stored_format}/postgresql.sql").read_text())
+    server.sql((ROOT / f"tests/compatibility/formats/{stored_format}/postgresql.sql").read_text())
     server.sql(GRANTS.format("app"))
     holder, waiter, leaver = "1" * 73, "2" * 73, "2" * 72 + "3"
     # A waiter counts as alive while its client holds this lock.
@@ -105,7 +105,7 @@ def test_listing_jobs_names_the_grant_that_it_needs(server, url, drop_schema, co
 
 
 def test_maintenance_that_blocks_an_upgrade_fails_no_login(server, drop_schema, connect, stack):
-    server.sql("SET ROLE app;" + (ROOT / "tests/formats/6/postgresql.sql").read_text())
+    server.sql("SET ROLE app;" + (ROOT / "tests/compatibility/formats/6/postgresql.sql").read_text())
     # VACUUM, ANALYZE and REINDEX CONCURRENTLY take this lock.
     maintenance = stack.enter_context(psycopg.connect(server.url_of("admin")))
     maintenance.execute("LOCK quorlock.places IN SHARE UPDATE EXCLUSIVE MODE")

@@ -23,7 +23,7 @@ CLIENTS = [f"{number:02}" * 16 for number in range(60)]
 EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
 SECOND = 1_000_000
 LEAVE = -1
-FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/formats/2/postgresql.sql").read_text()
+FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/compatibility/formats/2/postgresql.sql").read_text()
 DROP_SCHEMA = "DROP SCHEMA IF EXISTS quorlock CASCADE"
 
 

@@ -16,7 +16,7 @@ from quorlock.sql import fenced_transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
-from ..pages import commands, fetch, write_page
+from manual.pages import commands, fetch, write_page
 from .bank import balance, engine_url
 from .matrix import on_databases
 from .recipes import recipes

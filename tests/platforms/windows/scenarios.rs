@@ -3,13 +3,13 @@
 
 extern crate self as quorlock_tests;
 
-#[path = "../../tests"]
+#[path = "../../rust"]
 mod shared {
     const TESTBED: &str = env!("CARGO_BIN_EXE_testbed-relay");
     mod conformance;
 }
 #[allow(dead_code, reason = "the testbed uses the rest")]
-#[path = "../../src/words.rs"]
+#[path = "../../testbed/src/words.rs"]
 mod words;
 
 use std::io::{BufRead, BufReader, Lines, Write};

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../../.."
 coproc python3 $here/testbed_server.py "${QUORLOCK_TESTBED:-$PWD/target/ci/quorlock-testbed}"
 read -r QUORLOCK_TESTBED_PORT <&"${COPROC[0]}"
 export QUORLOCK_TESTBED_PORT QUORLOCK_TESTBED=Z:$work/bin/testbed-relay.exe QUORLOCK_WINDOWS=Z:$work
-export PYTHONPATH="Z:$work/site;Z:$PWD/bindings-python/tests" PYTHONPYCACHEPREFIX=Z:$work/pycache NODE_PATH=Z:$work/project/node_modules
+export PYTHONPATH="Z:$work/site" PYTHONPYCACHEPREFIX=Z:$work/pycache NODE_PATH=Z:$work/project/node_modules
 
 pytest() { windows "$work/conda/python.exe" -m pytest -q -c bindings-python/pyproject.toml --rootdir . -o markers=xdist_group "$@"; }
 

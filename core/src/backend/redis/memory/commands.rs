@@ -1,5 +1,5 @@
 //! The commands that an in-process server supports: those that the scripts use, and common ones for transactions.
-//! `tests/tests/redis/memory_engine.rs` compares each with a real server.
+//! `tests/rust/redis/memory_engine.rs` compares each with a real server.
 
 use super::keyspace::{Content, Entry, Keyspace, by_score};
 use super::resp::{Bytes, Reply};

@@ -12,7 +12,7 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 
-/** A quorlock-testbed process, which starts servers and injects faults. tests/src/README.md describes its protocol. */
+/** A quorlock-testbed process, which starts servers and injects faults. tests/testbed/README.md describes its protocol. */
 public final class Testbed implements AutoCloseable {
     /** The checkout. */
     public static final Path ROOT = Path.of(System.getProperty("quorlock.root")).normalize();

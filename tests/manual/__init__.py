@@ -1,0 +1,1 @@
+"""Tests that the manual is true: its programs run as printed."""
