@@ -21,6 +21,7 @@ import pymysql
 import pytest
 import sqlalchemy
 from bed import ROOT, finish, line, python, until
+from manual import pages
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
@@ -372,12 +373,9 @@ def test_a_connection_for_asyncio_is_refused(postgresql: Database) -> None:
     asyncio.run(give())
 
 
-PAGE = (ROOT / "docs/reference/fence-columns.md").read_text()
-
-
 def test_the_pages_program(url: str, driver: str, drivers_database: Database) -> None:
     """With any driver in the place of sqlite3, as its comment says."""
-    (program,) = (code for code in re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL) if "import fenced_update" in code)
+    program = pages.block("python", "import fenced_update")
     assert 'sqlite3.connect("orders.db")' in program and "redis://localhost" in program
     program = program.replace('sqlite3.connect("orders.db")', "connection").replace("redis://localhost", url)
     with closing(driver_connect(driver, drivers_database)) as connection:
@@ -1051,9 +1049,9 @@ def test_many_upserts_of_one_new_row(database: Database) -> None:
 def test_the_pages_statements(database: Database) -> None:
     """Its upsert, and how it tells what was refused, whatever the driver counts."""
     clause = "ON DUPLICATE" if database.kind == "mariadb" else "ON CONFLICT"
-    (upsert,) = re.findall(rf"INSERT INTO orders[^;]*{clause}[^;]*;", PAGE)
+    upsert = pages.find(rf"INSERT INTO orders[^;`]*{clause}[^;]*;")
     look = "SELECT fence FROM orders WHERE id = :id"
-    assert look in PAGE
+    assert look in pages.MANUAL
     if database.kind != "sqlite":
         upsert, look = (re.sub(r":(\w+)", r"%(\1)s", statement) for statement in (upsert, look))
     if database.kind == "mariadb":
@@ -1126,7 +1124,7 @@ with quorlock.Client(url) as client:
 
 def late_write(url: str, client: quorlock.Client, database: Database) -> None:
     """A holder is frozen past its TTL, the next one writes, and the first one goes on."""
-    code = f"import sys; sys.path[:0] = {[str(Path(__file__).parent), str(ROOT / 'tests/testbed')]!r}\n{LATE}"
+    code = f"import sys; sys.path[:] = {sys.path!r}\n{LATE}"
     holder = python(code, url, database.kind, json.dumps(database.where))
     try:
         fence = int(line(holder))

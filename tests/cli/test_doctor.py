@@ -10,8 +10,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from bed import ROOT, Bed, connect
+from bed import Bed, connect
 from doctor import AN_HOUR_AHEAD, Report, commands, slow_clock
+from manual import pages
 from programs import eventually
 from protocol_proxy import Link, ProtocolProxy
 
@@ -24,7 +25,7 @@ SINGLE_SERVER_CHECKS |= {"fifo", "connections", "clock", "latency"}
 
 def documented_user(bed: Bed, url: str, *rules: str) -> list[str]:
     """Creates the manual's least-privilege user on server 0, and returns the flags that use it."""
-    documented = re.findall("ACL SETUSER locks (.*)", (ROOT / "docs/redis-keys.md").read_text())[0]
+    documented = pages.find("^ACL SETUSER locks (.*)")
     bed.cmd(0, "ACL", "SETUSER", "locks", "reset", *documented.split(), *rules)
     return ["--url", url.replace("//", "//locks:secret@")]
 
@@ -105,7 +106,7 @@ def test_bad_arguments_are_usage_errors_and_the_manual_has_every_check(start: St
     message = start("quorlock", "doctor", "--accept", "evictions").exits(64).err
     assert "'evictions'" in message and "--accept" in message
     names = re.findall(r"possible values: (.*)\]", message)[0].split(", ")
-    assert names == re.findall(r"^\| `([a-z][a-z-]+)` \|", (ROOT / "docs/doctor.md").read_text(), re.MULTILINE)
+    assert names == re.findall(r"^\| `([a-z][a-z-]+)` \|", pages.page_with("\n| `persistence` |"), re.MULTILINE)
     for flag, value in [("--ttl", "0"), ("--server-timeout", "soon")]:
         assert f"'{value}' for '{flag}" in start("quorlock", "doctor", flag, value).exits(64).err
 

@@ -5,9 +5,10 @@ import re
 
 import pytest
 import redis
-from bed import ROOT, connect
+from bed import connect
 from databases import HOST, free_port
 from doctor import Application, Report, commands
+from manual import pages
 from programs import eventually
 
 CARTS = {f"cart:{number}": str(number) for number in range(100)}
@@ -85,7 +86,7 @@ def test_turning_on_the_append_only_file_keeps_the_data(launch, settings):
 
 def test_the_manual_has_the_same_steps_for_the_append_only_file(launch):
     _, (fix, _) = launch().doctor().remedies("persistence")
-    steps = " ".join(re.findall(r"^\d\. .*", (ROOT / "docs/redis.md").read_text(), re.MULTILINE))
+    steps = " ".join(re.findall(r"^\d\. .*", pages.page_with("1. Run `CONFIG SET appendonly yes`"), re.MULTILINE))
     assert [step for step in commands(steps) if step[0].isupper()] == commands(fix)
 
 

@@ -5,7 +5,8 @@ import re
 
 import pytest
 import quorlock
-from bed import ROOT, connect
+from bed import connect
+from manual import pages
 from programs import eventually
 
 from .helpers import each_build, with_builds
@@ -99,7 +100,7 @@ def test_ping_fails_if_a_majority_rejects_writes(cli, bed, url, setting, cause):
     ],
 )
 def test_ping_needs_the_permissions_for_locks_and_no_others(cli, bed, url, rules, flags, status):
-    documented = re.search("ACL SETUSER locks .*", (ROOT / "docs/redis-keys.md").read_text())[0]
+    documented = pages.find("^ACL SETUSER locks .*")
     bed.cmd(0, *documented.split(), *rules.split())
     cli("ping", *flags.split(), "--url", url.replace("//", "//locks:secret@")).exits(status)
     assert status or not connect(url).keys("*ping-0}")

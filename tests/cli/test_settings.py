@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from bed import ROOT, Bed, connect
 from databases import free_port
+from manual import pages
 from programs import eventually
 from quorlock import Client
 
@@ -53,7 +54,7 @@ def test_every_client_option_that_affects_safety_has_a_flag_and_a_variable(cli: 
     struct = (ROOT / "core/src/options/mod.rs").read_text().partition("pub struct ClientOptions {")[2].partition("\n}")[0]
     options = set(re.findall(r"^    pub (\w+):", struct, re.MULTILINE))
     assert options > NOT_ABOUT_SAFETY | {"restart_guard", "confirm_replicas"}
-    manual = (ROOT / "docs/command-line.md").read_text()
+    manual = pages.page_with("| `--key-prefix`")
     ping = ["ping", "--url", url.replace("redis:", "rediss:")]  # Without TLS, no certificate is read.
     for option in options - NOT_ABOUT_SAFETY:
         name = "key_prefix" if option == "prefix" else option

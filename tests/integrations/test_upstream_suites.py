@@ -11,7 +11,7 @@ import celery_once
 import celery_once.backends.redis
 import pytest
 import redis
-from bed import ROOT
+from manual import pages
 from quorlock.compat.redis_lock import Lock
 
 pytestmark = pytest.mark.slow
@@ -43,7 +43,7 @@ def test_the_lock_tests_of_django_redis_pass(start, url, tmp_path, bed):
     with tarfile.open(next(tmp_path.glob("django_redis-*.tar.gz"))) as source:
         source.extractall(tmp_path, [file for file in source if "/tests/" in file.name], filter="data")
     folder = tmp_path / f"django_redis-{version('django-redis')}"
-    (recipe,) = re.findall(r"```python fragment\n(CACHES = .*?)```", (ROOT / "docs/frameworks/django.md").read_text(), re.DOTALL)
+    recipe = pages.block("python fragment", "CACHES = ")
     (folder / "tests/settings/sqlite.py").write_text(f"import os\n{recipe}")
     tests = [f"{folder}/tests/test_backend.py::TestDjangoRedisCache::test_lock{end}[sqlite]" for end in ("", "_not_blocking", "_released_by_thread")]
     bed.ask("monitor", 0, "start")

@@ -7,6 +7,7 @@ import urllib.request
 import pytest
 from bed import ROOT
 from databases import HOST, free_port
+from manual import pages
 from programs import eventually
 
 pytestmark = pytest.mark.slow
@@ -89,5 +90,5 @@ def test_each_worker_logs_its_loss_and_forgets_its_ended_spans(start, pool, tmp_
 
 
 def test_the_manual_advises_the_tested_options():
-    section = (ROOT / "docs/runtimes.md").read_text().split("## uWSGI")[1].split("\n## ")[0]
+    section = pages.page_with("## uWSGI").split("## uWSGI")[1].split("\n## ")[0]
     assert set(re.findall(r"`([a-z]+(?:-[a-z]+)+)`", section)) == {"enable-threads", *ADVISED}

@@ -1,17 +1,11 @@
 """Runs what the README offers after `make demo`, with the demo's packages and without a server. Also checks the README's length."""
 
-import re
 import subprocess
 import tempfile
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from pages import README, ROOT, blocks
+
 DEMO = ROOT / "target/demo"
-README = (ROOT / "README.md").read_text()
-
-
-def blocks(language):
-    return re.findall(rf"^```{language}\n(.*?)^```$", README, re.DOTALL | re.MULTILINE)
 
 
 def run(*words, cwd):
@@ -19,14 +13,14 @@ def run(*words, cwd):
     return subprocess.run(words, cwd=cwd, stdout=subprocess.PIPE, text=True, check=True, timeout=300).stdout
 
 
-(lines,) = (block for block in blocks("sh") if "target/demo" in block)
+(lines,) = (block for block in blocks("sh", README) if "target/demo" in block)
 assert run("bash", "-ec", lines, cwd=ROOT).count("part 5 of 5\ndone\n") == 2
 print("ok the README's lines for the examples")
 
 with tempfile.TemporaryDirectory() as folder:
-    first, *_ = [run(DEMO / "python/bin/python", "-c", block, cwd=folder) for block in blocks("python")]
+    first, *_ = [run(DEMO / "python/bin/python", "-c", block, cwd=folder) for block in blocks("python", README)]
 assert first.startswith("lock acquired")
-assert run("node", "--input-type=module", "-e", *blocks("js"), cwd=DEMO / "node").startswith("lock acquired")
+assert run("node", "--input-type=module", "-e", *blocks("js", README), cwd=DEMO / "node").startswith("lock acquired")
 print("ok the README's Python and Node.js examples on memory://")
 
 assert len(README.split()) < 1100, len(README.split())

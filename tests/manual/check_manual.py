@@ -14,29 +14,23 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+import pages
 from runner import LANGUAGES, PROFILE, PYTHON, ROOT, RUST_EXAMPLES, WORK, Bed, Process, c_environment, prepare, run, run_tests
 
 SHOWN = ["README.md", "core/README.md", "bindings-python/README.md", "bindings-node/README.md", "bindings-c/README.md"]
 
-PAGES = [*sorted(ROOT.glob("docs/*.md")), *sorted(ROOT.glob("docs/reference/*.md"))]
-"""The blocks in docs/frameworks need their hosts, so tests/manual/recipes and tests/integrations run those."""
-
-
-def blocks_of(page: Path, language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
-
 
 def blocks(language: str) -> list[str]:
-    """The code blocks of one language. What has more than its name behind the ``` is no whole program."""
-    pages = [*(ROOT / name for name in SHOWN), *PAGES]
-    found = [blocks_of(page, language) for page in pages]
-    assert any(found), f"no page has a {language} block"
-    return sum(found, [])
+    """The whole programs in one language. Those in docs/frameworks need their hosts, so the tests of this folder and of recipes/ run them."""
+    texts = [*((ROOT / name).read_text() for name in SHOWN), *(text for path, text in pages.PAGES.items() if path.parent.name != "frameworks")]
+    found = pages.blocks(language, "\n".join(texts))
+    assert found, f"no page has a {language} block"
+    return found
 
 
 def readme(language: str) -> None:
-    """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test. Only for the
-    reference, the folder has an orders.db with order 42. A program that writes that file leaves the order as paid."""
+    """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test. Unless the
+    program creates that table, the folder has an orders.db with order 42. A program that writes that file leaves the order as paid."""
     if language == "rust":
         command = ["cargo", "test", "--quiet", "--profile", PROFILE, *RUST_EXAMPLES, "--doc"]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
@@ -44,9 +38,8 @@ def readme(language: str) -> None:
         assert done.returncode == 0 and f" {number} passed" in done.stdout, done.stdout + done.stderr
         return
     mark = {"node": "js"}.get(language, language)
-    in_reference = {block for page in ROOT.glob("docs/reference/*.md") for block in blocks_of(page, mark)}
     for number, block in enumerate(blocks(mark)):
-        needs_orders = block in in_reference
+        needs_orders = "CREATE TABLE" not in block
         with Bed() as bed, tempfile.TemporaryDirectory() as folder:
             urls = bed.servers(3).split(",")
             for name, url in zip(["localhost", "a", "b", "c"], [urls[0], *urls], strict=True):
@@ -68,9 +61,9 @@ def readme(language: str) -> None:
 
 def readme_as_printed(_: str) -> None:
     """The README's Python programs and its `quorlock run` need nothing but a server: their folder is empty."""
-    text = (ROOT / "README.md").read_text()
-    assert not re.search(r"^```\w+ fragment$", text, re.MULTILINE), "the README has a block that is no whole program"
-    programs = [[PYTHON, "-c", block] for block in re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)]
+    text = pages.README
+    assert not pages.blocks(r"\w+ fragment", text), "the README has a block that is no whole program"
+    programs = [[PYTHON, "-c", block] for block in pages.blocks("python", text)]
     (arguments,) = re.findall(r"^quorlock (run .*)$", text, re.MULTILINE)
     for argv in [*programs, [str(WORK / "venv/bin/quorlock"), *shlex.split(arguments, comments=True)]]:
         with Bed() as bed, tempfile.TemporaryDirectory() as folder:
@@ -144,7 +137,7 @@ def documents(_: str) -> None:
 
 
 def readme_rights(_: str) -> None:
-    """The user of docs/redis-keys.md has the rights to do everything: with a label, a renewal and a quorum."""
+    """The manual's Redis user has the rights to do everything: with a label, a renewal and a quorum."""
     (line,) = blocks("redis")
     verbs = """
 import os, time, quorlock
@@ -165,24 +158,16 @@ with quorlock.Client(os.environ["REDIS_URLS"].split(","), label="rights") as cli
         assert bed.everywhere("ACL LOG") == ["[]"] * 3
 
 
-def prose(page: Path) -> str:
-    return re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
-
-
-def headings(page: Path) -> list[str]:
-    return re.findall(r"^#+ (.+)$", prose(page), re.MULTILINE)
-
-
 def links(_: str) -> None:
     """Every link from one page to another, or to a heading of it, leads there."""
 
     def anchors(page: Path) -> set[str]:
-        return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings(page)}
+        return set(map(pages.anchor, pages.headings(page.read_text())))
 
     # Those of site/ link to what `make docs` makes, and checks.
-    pages = subprocess.check_output(["git", "ls-files", "*.md", ":!site"], cwd=ROOT, text=True).split()
-    for page in map(ROOT.joinpath, pages):
-        for target, anchor in re.findall(r"\]\((?!\w+:)([^)#\s]*)#?([^)\s]*)\)", prose(page)):
+    names = subprocess.check_output(["git", "ls-files", "*.md", ":!site"], cwd=ROOT, text=True).split()
+    for page in map(ROOT.joinpath, names):
+        for target, anchor in re.findall(r"\]\((?!\w+:)([^)#\s]*)#?([^)\s]*)\)", pages.prose(page.read_text())):
             there = page.parent / target if target else page
             assert there.exists(), f"{page}: {target}"
             assert not anchor or anchor in anchors(there), f"{page}: {target}#{anchor}"
@@ -210,10 +195,10 @@ SEARCH_TERMS = {
 
 def search_terms(_: str) -> None:
     """Each term is in a heading of its page and of no other, because the site's search ranks headings above body text."""
-    pages = {str(page.relative_to(ROOT / "docs")): "\n".join(headings(page)).lower() for page in (ROOT / "docs").rglob("*.md")}
+    headings = {str(path.relative_to(ROOT / "docs")): "\n".join(pages.headings(text)).lower() for path, text in pages.PAGES.items()}
     for expected, terms in SEARCH_TERMS.items():
         for term in terms:
-            found = [name for name, text in pages.items() if term.lower() in text]
+            found = [name for name, text in headings.items() if term.lower() in text]
             assert found == [expected], f"{term!r} should be in a heading of {expected} only, and is in {found}"
 
 

@@ -1,53 +1,99 @@
-"""Turns a page of the manual into files and commands that a test can run."""
+"""The reader of the manual. It finds a block, a section or a phrase on whichever page it is, so that moving one breaks no test.
 
-import contextlib
+A look-up fails unless it has exactly one result. Scripts import this module too, so it needs only the standard library.
+"""
+
 import re
 import shlex
-import sqlite3
-from urllib.error import HTTPError
-from urllib.request import ProxyHandler, build_opener
+from collections.abc import Iterable
+from pathlib import Path
 
-from bed import ROOT
-from quorlock.sql import create_fence_table
+ROOT = Path(__file__).resolve().parents[2]
+README = (ROOT / "README.md").read_text(encoding="utf-8")
+PAGES = {path: path.read_text(encoding="utf-8") for path in sorted(ROOT.glob("docs/**/*.md"))}
+MANUAL = "\n".join(PAGES.values())
+
+BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+"""Matches a code block. The groups are its info string, such as `python fragment`, and its code."""
 
 
-def write_page(name, folder, port, changes):
-    """Calls `write_blocks` for a page, with `port` as the port of its server."""
-    return write_blocks((ROOT / f"docs/{name}.md").read_text().replace("8000", str(port)), folder, changes)
+def only[T](found: Iterable[T], what: str) -> T:
+    results = list(found)
+    assert len(results) == 1, f"the manual should have {what} once, and has it {len(results)} times"
+    return results[0]
 
 
-def write_blocks(text, folder, changes):
-    """Writes each code block that starts with a file name, after applying the (old, new) changes. Returns the changed page."""
+def blocks(info: str = ".*", text: str = MANUAL) -> list[str]:
+    """Returns the code of each block whose whole info string matches the regular expression."""
+    return [code for found, code in BLOCK.findall(text) if re.fullmatch(info, found)]
+
+
+def block(info: str, phrase: str) -> str:
+    return only((code for code in blocks(info) if phrase in code), f"a block with {phrase!r}")
+
+
+def file_name(code: str) -> str | None:
+    """Returns the file that a block names in a comment on its first line."""
+    match = re.match(r"(?:#|//) (\S+)\n", code)
+    return match[1] if match else None
+
+
+def files(text: str = MANUAL) -> list[tuple[str, str]]:
+    """Returns the name and the remaining lines of each block that names a file."""
+    return [(name, code.partition("\n")[2]) for code in blocks(text=text) if (name := file_name(code))]
+
+
+def file(name: str) -> str:
+    return only((code for found, code in files() if found == name), name)
+
+
+def page_of(name: str, phrase: str = "") -> str:
+    """Returns the page that prints a file. A phrase of its code selects among files of the same name."""
+    return only((page for page in PAGES.values() for found, code in files(page) if found == name and phrase in code), name)
+
+
+def page_with(phrase: str) -> str:
+    return only((page for page in PAGES.values() if phrase in page), f"a page with {phrase!r}")
+
+
+def find(pattern: str) -> str:
+    """Returns the match of a regular expression, or its only group."""
+    return only(re.findall(pattern, MANUAL, re.MULTILINE), repr(pattern))
+
+
+def prose(text: str) -> str:
+    return BLOCK.sub("", text)
+
+
+def headings(text: str) -> list[str]:
+    return re.findall(r"^#+ (.+)$", prose(text), re.MULTILINE)
+
+
+def anchor(heading: str) -> str:
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def sections(page: str) -> dict[str, str]:
+    """Returns the text below each second-level heading, by its anchor."""
+    return {anchor(heading): text for heading, _, text in (part.partition("\n") for part in page.split("\n## ")[1:])}
+
+
+def commands(text: str) -> list[list[str]]:
+    """Returns the commands of the first shell block."""
+    return [shlex.split(line) for line in blocks("sh", text)[0].splitlines()]
+
+
+def write_page(page: str, folder: Path, port: int, changes: Iterable[tuple[str, str]]) -> str:
+    """Calls `write_blocks`, with `port` as the port of the page's server."""
+    return write_blocks(page.replace("8000", str(port)), folder, changes)
+
+
+def write_blocks(text: str, folder: Path, changes: Iterable[tuple[str, str]]) -> str:
+    """Writes each block that names a file, after applying the (old, new) changes. Returns the changed text."""
     for old, new in changes:
         assert old in text, f"the page does not contain {old!r}"
         text = text.replace(old, new)
-    for file, code in re.findall(r"```[\w, ]+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL):
-        (folder / file).parent.mkdir(parents=True, exist_ok=True)
-        (folder / file).write_text(code)
+    for name, code in files(text):
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(code)
     return text
-
-
-def commands(text):
-    """Returns the commands of the page's first shell block."""
-    return [shlex.split(line) for line in text.split("```sh\n")[1].split("```")[0].splitlines()]
-
-
-def start_django_project(start, folder):
-    """Creates the project that the Django page adds its files to."""
-    start("django-admin", "startproject", "shop", ".").exits()
-    with open(folder / "shop/settings.py", "a") as settings:
-        settings.write("INSTALLED_APPS = ['shop', 'django.contrib.sessions']\nMIDDLEWARE = ['shop.locks.TryLater']\n")
-    (folder / "shop/migrations").mkdir()
-    (folder / "shop/migrations/__init__.py").touch()
-    # The tests serve requests before they migrate.
-    with contextlib.closing(sqlite3.connect(folder / "db.sqlite3")) as db:
-        create_fence_table(db)
-
-
-def fetch(port, path, data=None):
-    """Returns the response's body, or its status if that is an error."""
-    try:
-        with build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", data, 60) as response:
-            return response.read().decode()
-    except HTTPError as error:
-        return error.code

@@ -7,7 +7,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from .pages import write_page
+from .pages import page_of, write_page
 
 pytestmark = pytest.mark.slow
 
@@ -31,7 +31,7 @@ def assert_one_failure_and_one_success(calls, tmp_path):
 
 def test_the_crontab_runs_the_backup_once_and_reports_a_missing_one(start, url, backup, tmp_path):
     (tmp_path / "url").write_text(url + "\n")
-    write_page("frameworks/cron", tmp_path, 0, [("/etc/quorlock/", ""), ("0 3 * * *", backup("UTC"))])
+    write_page(page_of("crontab"), tmp_path, 0, [("/etc/quorlock/", ""), ("0 3 * * *", backup("UTC"))])
     variable, *lines = (tmp_path / "crontab").read_text().splitlines()
     job, check = (["env", variable, "sh", "-c", line.split(" ", 5)[5]] for line in lines)
     assert "no recorded success" in start(*check, QUORLOCK_URL=None).exits(1).err
@@ -40,13 +40,13 @@ def test_the_crontab_runs_the_backup_once_and_reports_a_missing_one(start, url, 
 
 
 def test_the_pods_of_a_cronjob_run_the_backup_once(start, backup, tmp_path):
-    write_page("frameworks/cron", tmp_path, 0, [("0 3 * * *", backup("Europe/Berlin"))])
+    write_page(page_of("cronjob.yaml"), tmp_path, 0, [("0 3 * * *", backup("Europe/Berlin"))])
     command = json.loads(re.search(r"command: (.*)", (tmp_path / "cronjob.yaml").read_text())[1])
     assert_one_failure_and_one_success([start(*command) for _ in range(3)], tmp_path)
 
 
 def test_the_alert_fires_if_a_tick_is_overdue_or_the_job_is_missing(start, tmp_path):
-    write_page("scheduled-jobs", tmp_path, 0, [])
+    write_page(page_of("alerts.yml"), tmp_path, 0, [])
     start("quorlock", "run", "backup", "--every=1h", "--", "true").exits()
     metrics = start("quorlock", "status", "backup", "--prometheus").exits().out
     (tmp_path / "metrics").write_text(metrics)

@@ -10,9 +10,19 @@ from databases import free_port
 from programs import eventually
 from shared_fixtures import on_backends
 
-from .pages import commands, fetch, start_django_project, write_page
+from .pages import commands, page_of, write_page
+from .web import fetch, start_django_project
 
 pytestmark = pytest.mark.slow
+
+PAGES = {
+    "bullmq": page_of("worker.mjs", "from 'bullmq'"),
+    "django": page_of("shop/locks.py"),
+    "express": page_of("server.mjs"),
+    "fastapi": page_of("api.py"),
+    "nestjs": page_of("main.mts"),
+    "test-runners": page_of("orders.test.js"),
+}
 
 
 @pytest.fixture
@@ -26,7 +36,7 @@ def page(tmp_path, port, monkeypatch):
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))  # for gunicorn's control socket
 
     def page(name, *changes):
-        return commands(write_page(f"frameworks/{name}", tmp_path, port, changes))
+        return commands(write_page(PAGES[name], tmp_path, port, changes))
 
     return page
 
@@ -90,7 +100,7 @@ def test_a_closed_client_is_a_503(name, page, start, port, tmp_path):
 @on_backends("redis", "postgresql", "etcd", "mysql", "zookeeper")
 def test_celery_runs_a_task_once_and_keeps_one_scheduler_active(start, client, bed, tmp_path):
     broker = bed.server()
-    text = write_page("frameworks/celery", tmp_path, 0, [('crontab(minute="*/5")', "0.5")])
+    text = write_page(page_of("tasks.py"), tmp_path, 0, [('crontab(minute="*/5")', "0.5")])
     (work, _), (beat,) = commands(text), commands(text.partition("## Running only one beat")[2])
     worker = start(*work, "--concurrency=3", "--without-mingle", BROKER_URL=broker)
     first = start(*beat, BROKER_URL=broker)

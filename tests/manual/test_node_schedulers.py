@@ -7,10 +7,11 @@ from zoneinfo import ZoneInfo
 import pytest
 from programs import eventually
 
-from .pages import commands, write_page
+from .pages import commands, page_of, write_page
 
 pytestmark = pytest.mark.slow
 
+FILES = {"node-cron": "schedule.mjs", "nestjs": "schedule.mts"}
 REPORT = "console.log('report', run.tick, 'since', run.lastTick)"
 
 
@@ -22,7 +23,7 @@ def machines(start, tmp_path):
         hour = datetime.now(ZoneInfo("Europe/Berlin")).hour
         hours = ",".join(str((hour + later) % 24) for later in range(3))
         changes = [("'0 3 * * *'", f"'* * {hours} * * *'"), (REPORT, f"{work}\n{REPORT}")]
-        page = write_page(f"frameworks/{name}", tmp_path, 8000, changes)
+        page = write_page(page_of(FILES[name]), tmp_path, 8000, changes)
         *builds, command = commands(page[page.rindex("```sh\n") :])
         for build in builds:
             start(*build).exits()

@@ -12,6 +12,8 @@ from programs import eventually
 from shared_fixtures import on_backends
 from stores import PROGRAMS
 
+from .pages import block
+
 pytestmark = pytest.mark.slow
 
 ORDERS = list(range(100))
@@ -23,11 +25,6 @@ real = client
 client = types.SimpleNamespace(acquire=lambda *args, **options: (real.acquire(*args, **options), print("acquired"), input()))
 while True: ready()
 """
-
-
-def block(page, language, word):
-    (found,) = (it for it in re.findall(rf"^```{language}\n(.*?)^```$", (ROOT / "docs" / page).read_text(), re.DOTALL | re.MULTILINE) if word in it)
-    return found
 
 
 @pytest.fixture
@@ -55,7 +52,7 @@ def shell(start, shop, backend, tmp_path):
 def test_a_backup_without_quorlock_restores_the_data_and_keeps_the_locks(shop, shell, connect, backend):
     client = connect(shop.url, ttl=600)
     released = client.acquire("released")
-    dump, restore = block(f"{backend.removesuffix('-9')}.md", "sh", "dump --").splitlines()
+    dump, restore = block("sh", "pg_dump --" if backend == "postgresql" else "mysqldump --").splitlines()
     shell(dump.replace(" --set-gtid-purged=OFF", "") if backend == "mysql" else dump)
     released.release()
     held = client.acquire("held")
@@ -76,13 +73,13 @@ def test_a_whole_dump_is_restored_without_quorlock(shop, shell, connect, target)
         shell("dropdb --force shop; createdb --owner=app shop")
     client = connect(shop.url, ttl=600)
     held = None if target == "a new database" else client.acquire("held")
-    shell(block("postgresql.md", "sh", "--use-list"))
+    shell(block("sh", "--use-list"))
     assert shop.numbers("SELECT id FROM orders ORDER BY id") == ORDERS and shop.numbers("SELECT fence FROM quorlock_fences") == [1]
     assert client.acquire("released", wait=10).release() and (held is None or held.release())
 
 
 def instance(start, url, rest):
-    recipe = re.sub(r"Client\(.*\)", f"Client({url!r})", block("operations.md", "python", "def ready"))
+    recipe = re.sub(r"Client\(.*\)", f"Client({url!r})", block("python", "def ready"))
     return start(sys.executable, "-c", recipe.replace("print(ready())", rest))
 
 

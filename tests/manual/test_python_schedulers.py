@@ -7,7 +7,8 @@ import celery
 import pytest
 from programs import eventually
 
-from .pages import commands, start_django_project, write_page
+from .pages import commands, page_of, write_page
+from .web import start_django_project
 
 pytestmark = pytest.mark.slow
 
@@ -25,13 +26,13 @@ def wait_for_go():
 
 @pytest.fixture
 def page(tmp_path):
-    """Writes the files of a page with these changes, and returns its commands."""
+    """Writes the files of the page that prints a file, with these changes, and returns its commands."""
     (tmp_path / "work.py").write_text(WORK)
-    return lambda name, *changes: commands(write_page(f"frameworks/{name}", tmp_path, 0, changes))
+    return lambda name, *changes: commands(write_page(page_of(name), tmp_path, 0, changes))
 
 
 def apscheduler(page, start, *changes):
-    (command,) = page("apscheduler", ('minute="*/5"', 'second="*"'), EVERY_SECOND, *changes)
+    (command,) = page("schedule.py", ('minute="*/5"', 'second="*"'), EVERY_SECOND, *changes)
     machines = [start(*command) for _ in range(2)]
     for machine in machines:
         machine.expect("started")
@@ -39,7 +40,7 @@ def apscheduler(page, start, *changes):
 
 
 def test_apscheduler_accepts_the_page_unchanged(page, start):
-    (command,) = page("apscheduler", ("scheduler.start()", "print(scheduler.get_jobs()[0].func_ref); report()"))
+    (command,) = page("schedule.py", ("scheduler.start()", "print(scheduler.get_jobs()[0].func_ref); report()"))
     start(*command).exits().expect(r"__main__:report\nreport for \S+ \d\d:\d[05]:00\+00:00, attempt 1")
 
 
@@ -85,7 +86,7 @@ def test_celery_runs_a_tick_once_although_two_beats_send_it(page, start, client,
     broker = bed.server()
     # A last run in the past makes each beat send the task when it starts.
     due = ('crontab(minute="*/5")', 'crontab(minute="*/5"), "last_run_at": app.now().replace(year=2020, day=1)')
-    work, beat = page("celery", due, ('cron="*/5 * * * *"', 'cron="@yearly"'))
+    work, beat = page("tasks.py", due, ('cron="*/5 * * * *"', 'cron="@yearly"'))
     start_beats(start, beat, broker)
     worker = start_worker(start, work, broker)
     worker.expect(r"(tasks\.sync\S+ succeeded.*){2}")
@@ -97,7 +98,7 @@ def test_a_queued_and_retried_celery_task_keeps_the_tick_at_which_it_was_sent(pa
     broker = bed.server()
     retry = ("bind=True,", "bind=True, autoretry_for=[KeyError], default_retry_delay=1,")
     fail_once = ('print("synced")', 'print("tick", run.tick.timestamp(), "attempt", run.attempt)\n    if run.attempt == 1: raise KeyError')
-    work, _ = page("celery", EVERY_SECOND, retry, fail_once)
+    work, _ = page("tasks.py", EVERY_SECOND, retry, fail_once)
     start("python", "-c", "import tasks; tasks.sync.delay()", BROKER_URL=broker).exits()
     sent_by = time.time()
     eventually(lambda: time.time() > sent_by + 2)  # Two more ticks pass while the task is in the queue.
@@ -108,7 +109,7 @@ def test_a_queued_and_retried_celery_task_keeps_the_tick_at_which_it_was_sent(pa
 
 def test_celery_runs_each_tick_once(page, start, bed):
     broker = bed.server()
-    work, beat = page("celery", ('crontab(minute="*/5")', "1"), EVERY_SECOND, ('print("synced")', 'print(f"synced {run.tick}.")'))
+    work, beat = page("tasks.py", ('crontab(minute="*/5")', "1"), EVERY_SECOND, ('print("synced")', 'print(f"synced {run.tick}.")'))
     worker = start_worker(start, work, broker)
     for scheduler in start_beats(start, beat, broker):
         scheduler.expect("Sending due task")
@@ -124,7 +125,7 @@ def test_celery_runs_each_tick_once(page, start, bed):
 def test_a_celery_task_can_be_decorated_with_the_job(page, start, client, bed):
     broker = bed.server()
     task = "@app.task\n@sync_job\ndef plain():\n    return 41 + quorlock.current_run().attempt\n\n\ndef sync_accounts"
-    work, _ = page("celery", ("def sync_accounts", task), ('cron="*/5 * * * *"', 'cron="@yearly"'))
+    work, _ = page("tasks.py", ("def sync_accounts", task), ('cron="*/5 * * * *"', 'cron="@yearly"'))
     start_worker(start, work, broker)
     with celery.Celery(broker=broker, backend=broker) as app:
         assert [app.send_task("tasks.plain").get(60) for _ in range(2)] == [42, None]
@@ -134,7 +135,7 @@ def django_command(page, start, folder, *changes):
     start_django_project(start, folder)
     with open(folder / "shop/settings.py", "a") as settings:
         settings.write("TIME_ZONE = 'Asia/Tokyo'\n")
-    return page("django", *changes)[1]
+    return page("shop/locks.py", *changes)[1]
 
 
 def test_a_django_standby_takes_over_from_a_failed_command(page, start, client, tmp_path):

@@ -17,7 +17,8 @@ import time
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from pages import BLOCK, ROOT, page_of
+
 PORT = "7379"
 KEYS = {"": "", "Enter": "\n", "Ctrl-Z": "\x1a"}
 PROMPT = "<prompt>"
@@ -25,7 +26,7 @@ HANG_LIMIT_S = 120
 # A program that should wait gets this long to show that it does not.
 SILENCE_S = 0.5
 # The blocks, the rows of the tables, and the headings.
-STEPS = re.compile(r"^```(\w+)[^\n]*\n(.*?)^```$|^\| ([AB]) \|([^|]*)\|([^|]*)\|$|^## ([^\n]*)", re.DOTALL | re.MULTILINE)
+STEPS = re.compile(BLOCK.pattern + r"|^\| ([AB]) \|([^|]*)\|([^|]*)\|$|^## ([^\n]*)", re.DOTALL | re.MULTILINE)
 
 
 class Terminal:
@@ -140,7 +141,7 @@ with ExitStack() as stack:
     for name in ("target/demo/python", "target/demo/node/node_modules"):
         (clone / name).symlink_to((ROOT / name).resolve(strict=True))
     with socket.create_server(("127.0.0.1", 0)) as free:
-        page = (ROOT / "docs/tutorial.md").read_text().replace(PORT, str(free.getsockname()[1]))
+        page = page_of("locked.py").replace(PORT, str(free.getsockname()[1]))
     balances = follow(page, clone, stack)
 assert balances == [1, 3, 4, 6, 7], f"only the first and the third step lose an update, but the balances were {balances}"
 print("ok tutorial: the stored balances")

@@ -5,7 +5,7 @@ import re
 import shutil
 from pathlib import Path
 
-from bed import ROOT
+from manual import pages
 from rehearsal import WORK, run, search_path
 
 BUILD = WORK / "tree/target"
@@ -40,7 +40,7 @@ class Project:
         return name
 
     def example(self, language: str, name: str) -> str:
-        code = re.search(rf"^```{language}\b.*?\n(.*?)^```", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
+        code = pages.blocks(rf"{language}\b.*", pages.README)[0]
         assert "redis://localhost" in code
         return self.write(name, code.replace("redis://localhost", self.url))
 

@@ -10,13 +10,14 @@ from pathlib import Path
 
 import pytest
 from bed import ROOT
+from manual import pages
 from project import BUILD, Project
 from rehearsal import NODE_MODULES, PACKAGES, run
 from releases import copy
 
-PAGE = (ROOT / "docs/shipping.md").read_text()
-WHEEL, NPM, GLIBC, CROSS = re.findall(r"^```sh\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
-PYTHON_IMAGE, NODE_IMAGE = re.findall(r"^```dockerfile\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
+PAGE = pages.page_with("```dockerfile\n")
+WHEEL, NPM, GLIBC, CROSS = pages.blocks("sh", PAGE)
+PYTHON_IMAGE, NODE_IMAGE = pages.blocks("dockerfile", PAGE)
 
 
 def follow(project: Project, commands: str, clone: Path = BUILD.parent) -> str:

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from bed import ROOT, until
+from bed import until
+from manual import pages
 from project import Project
 from rehearsal import VERSION, Rehearsal, is_listening, run
 
@@ -59,7 +60,7 @@ def test_nitro(project: Project, site: Path) -> None:
 
 @pytest.mark.parametrize("bundler", ["turbopack", "webpack"])
 def test_next_js_with_the_setting_of_the_manual(project: Project, site: Path, bundler: str) -> None:
-    [setting] = re.findall(r"^\| Next\.js \|.*`(serverExternalPackages: .+?)`", (ROOT / "docs/runtimes.md").read_text(), re.MULTILINE)
+    setting = pages.find(r"^\| Next\.js \|.*`(serverExternalPackages: .+?)`")
     (site / "next.config.mjs").write_text(f"export default {{ output: 'standalone', {setting} }}")
     shutil.rmtree(site / ".next", ignore_errors=True)
     run(site / "node_modules/.bin/next", "build", f"--{bundler}", cwd=site, env=ENV)

@@ -5,13 +5,14 @@ import re
 
 import quorlock
 import redis
-from bed import ROOT, Bed
+from bed import Bed
 from databases import HOST, PASSWORD
 from deployment import Deployment, matching_lines, until, write_password
+from manual import pages
 
 FAILURE_TIMEOUT_MS = 3000
 """Sentinel's `down-after-milliseconds` and the cluster's `cluster-node-timeout`."""
-ACL = re.search(r"ACL SETUSER locks on >secret (.*)", (ROOT / "docs/redis-keys.md").read_text())[1].split()
+ACL = pages.find("^ACL SETUSER locks on >secret (.*)").split()
 CLUSTER_ACL = ["+cluster|slots", "+cluster|info", "+cluster|myid", "+cluster|nodes", "+asking"]
 
 

@@ -1,8 +1,8 @@
 'use strict'
-// What the manual says about TypeScript: the example of docs/testing.md, and the limit of a drain.
+// What the manual says about TypeScript: its example of a test, and the limit of a drain.
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
-const { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } = require('node:fs')
+const { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } = require('node:fs')
 const { tmpdir } = require('node:os')
 const { join } = require('node:path')
 const test = require('node:test')
@@ -17,7 +17,8 @@ test('the example of the guide to testing compiles in strict mode, and passes', 
   mkdirSync(join(cwd, 'node_modules'))
   symlinkSync(package_, join(cwd, 'node_modules', 'quorlock'))
   symlinkSync(join(package_, 'node_modules', '@types'), join(cwd, 'node_modules', '@types'))
-  const [, example] = /^```ts\n([^]*?)^```$/m.exec(readFileSync(join(package_, '../docs/testing.md'), 'utf8'))
+  const manual = globSync(join(package_, '../docs/*.md')).map((page) => readFileSync(page, 'utf8'))
+  const [, example] = /^```ts\n(import assert [^]*?)^```$/m.exec(manual.join('\n'))
   writeFileSync(join(cwd, 'shop.mts'), example)
   const node = (...args) => spawnSync(process.execPath, args, { cwd, env: {}, encoding: 'utf8' })
 

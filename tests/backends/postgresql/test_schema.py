@@ -1,11 +1,11 @@
 """Installing and upgrading the schema, and who owns it."""
 
-import re
 
 import psycopg
 import pytest
 from bed import ROOT
 from databases import PASSWORD, program
+from manual import pages
 from programs import eventually
 from shared_fixtures import on_backends
 
@@ -134,8 +134,7 @@ def test_a_first_user_who_may_not_create_the_schema_gets_the_advice_for_rotating
 @pytest.mark.parametrize("is_installed", [False, True])
 def test_rotating_users_share_the_schema_after_the_steps_of_the_guide(server, drop_schema, connect, stack, is_installed):
     def printed(start):
-        (statement,) = re.findall(f"{start}[^;`]*", (ROOT / "docs/postgresql.md").read_text())
-        return statement.replace("shared_role", "app").replace("first_user", "march")
+        return pages.find(f"{start}[^;`]*").replace("shared_role", "app").replace("first_user", "march")
 
     stack.callback(server.sql, "DROP SCHEMA IF EXISTS quorlock CASCADE; DROP USER IF EXISTS march, april")
     server.sql(";".join(f"CREATE USER {user} PASSWORD '{PASSWORD}' IN ROLE app" for user in ("march", "april")))

@@ -1,9 +1,8 @@
 """Reads the manual's tables of events, of budgets and of TTLs."""
 
-import re
 from dataclasses import dataclass
 
-from bed import ROOT
+from manual import pages
 
 NOT_APPLICABLE = "–"
 DOCUMENTED_FAULTS = {"lost", "late", "stalled", "first call"}
@@ -32,8 +31,7 @@ def read_ttls() -> dict[str, float]:
 
 
 def read(corner, parse_cell):
-    text = (ROOT / "docs/reference/failures.md").read_text()
-    header, _, *rows = re.search(rf"^\| {corner} \|.*?(?=\n\n)", text, re.MULTILINE | re.DOTALL)[0].splitlines()
+    header, _, *rows = pages.find(rf"^\| {corner} \|.*\n(?:\|.*\n)+").splitlines()
     backends = split(header)[1:]
     return {(row, backend): parse_cell(cell) for row, *cells in map(split, rows) for backend, cell in zip(backends, cells, strict=True)}
 

@@ -3,12 +3,14 @@
 import re
 
 from bed import ROOT
+from manual import pages
 
 from .matrix import case
 
 ORMS = ROOT / "target/orms"
 COLUMNS = [["postgresql"], ["mysql", "mysql-9"], ["sqlite"]]
-ROWS = re.findall(r"^\| \[(.+)\]\(#(.+)\) \| (\S+) \|(.*)\|$", (ROOT / "docs/orms.md").read_text(), re.MULTILINE)
+PAGE = pages.page_with("\n## Alembic\n")
+ROWS = re.findall(r"^\| \[(.+)\]\(#(.+)\) \| (\S+) \|(.*)\|$", PAGE, re.MULTILINE)
 CELLS = [
     case(database, library, anchor, language)
     for library, anchor, language, cells in ROWS
@@ -21,7 +23,4 @@ assert len(CELLS) > len(ROWS) > 20, "the table has changed its format"
 
 def recipes(anchor):
     """Returns the code blocks below the heading with this anchor."""
-    for section in (ROOT / "docs/orms.md").read_text().split("\n## ")[1:]:
-        if re.sub(r"[^\w -]", "", section.partition("\n")[0].lower()).replace(" ", "-") == anchor:
-            return re.findall(r"```\w+ fragment\n(.*?)```", section, re.DOTALL)
-    raise LookupError(anchor)
+    return pages.blocks(r"\w+ fragment", pages.sections(PAGE)[anchor])

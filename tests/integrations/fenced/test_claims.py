@@ -10,7 +10,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 import quorlock
-from bed import ROOT
+from manual import pages
 from quorlock import ConflictError, InvalidArgumentError, LockBusyError, StaleFenceError
 from quorlock.sql import claim_fence, create_fence_table, fenced_transaction, prune_fences
 
@@ -209,7 +209,7 @@ def test_the_table_comes_from_the_function_or_the_manuals_migration(database, co
         fenced_deposit(db, leases[1])
     list(pool.map(lambda db: (barrier.wait(), create_fence_table(db)), [connect() for _ in range(4)]))
     run(db, "DROP TABLE quorlock_fences")
-    run(db, re.findall("CREATE TABLE quorlock_fences[^;]*", (ROOT / "docs/sql-fencing.md").read_text())["mysql" in database])
+    run(db, re.findall("CREATE TABLE quorlock_fences[^;]*", pages.MANUAL)["mysql" in database])
     with fenced_transaction(db, leases[1]):
         assert run(db, "SELECT fence FROM quorlock_fences") == [leases[1].fence]
     assert prune_fences(db) == 0

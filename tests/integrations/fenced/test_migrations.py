@@ -1,11 +1,10 @@
 """The manual's migrations create the fence table, and later ones keep it."""
 
-import re
 import textwrap
 
 import pytest
 import sqlalchemy
-from bed import ROOT
+from manual import pages
 from quorlock.sql import create_fence_table, fenced_transaction
 
 from .bank import django_settings, run
@@ -55,7 +54,7 @@ def test_the_table_is_created_in_the_callers_transaction(empty_database, connect
 def test_djangos_migration_can_be_squashed(empty_database, connect, leases, start, tmp_path):
     (folder := tmp_path / "shop/migrations").mkdir(parents=True)
     (folder / "__init__.py").touch()
-    [migration] = re.findall(r"# shop/migrations/0001_fence_table.py\n(.*?)```", (ROOT / "docs/frameworks/django.md").read_text(), re.DOTALL)
+    migration = pages.file("shop/migrations/0001_fence_table.py")
     (folder / "0001_fence_table.py").write_text(migration)
     (folder / "0002_next.py").write_text(migration + "    dependencies = [('shop', '0001_fence_table')]\n")
     databases = {"default": django_settings(empty_database)}

@@ -11,12 +11,13 @@ import pytest
 import quorlock
 import sqlalchemy
 from databases import free_port
+from manual.pages import commands, page_of, write_page
+from manual.web import fetch
 from programs import eventually
 from quorlock.sql import fenced_transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
-from manual.pages import commands, fetch, write_page
 from .bank import balance, engine_url
 from .matrix import on_databases
 from .recipes import recipes
@@ -72,7 +73,7 @@ def test_tasks_wait_without_a_connection(database_url, other, client, url, pool)
 
 @on_databases("postgresql", "mysql-9")
 def test_fastapis_requests_wait_without_a_connection(database_url, other, client, start, tmp_path):
-    text = write_page("frameworks/fastapi", tmp_path, port := free_port(), [("wait=5", "wait=60")])
+    text = write_page(page_of("api.py"), tmp_path, port := free_port(), [("wait=5", "wait=60")])
     server = start(*commands(text.partition("## Fenced transactions")[2])[0], DATABASE_URL=engine_url(database_url, True))
     eventually(lambda: socket.create_connection(("127.0.0.1", port)), server.__repr__).close()
     assert fetch(port, "/accounts/2/deposit?amount=1", b"") == 404, server

@@ -231,11 +231,9 @@ mod every_version {
 
     #[test]
     fn the_permissions_in_the_manual_are_enough() {
-        let page = include_str!("../../../docs/redis-keys.md");
-        let permissions = page.lines().find(|line| line.starts_with("ACL SETUSER ")).unwrap();
         let servers = Server::several::<3>();
         for server in &servers {
-            server.cmd(&permissions.split(' ').collect::<Vec<_>>());
+            server.add_lock_user(&[]);
             // Redis 7.0 does not know this subcommand, and does not need it.
             let _ = server.try_cmd(&["ACL", "SETUSER", "locks", "+client|setinfo"]);
             server.cmd(&["ACL", "LOG", "RESET"]);

@@ -222,10 +222,7 @@ fn a_thousand_concurrent_acquires_are_all_replicated() {
 #[test]
 fn confirming_needs_the_permission_for_wait() {
     let (primary, replica, _) = confirmed(ms(1000));
-    let page = include_str!("../../../docs/redis-keys.md");
-    let permissions = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER locks ")).unwrap();
-    let permissions: Vec<_> = permissions.split(' ').collect();
-    primary.cmd(&[&["ACL", "SETUSER", "locks"], &permissions[..], &["-wait"]].concat());
+    primary.add_lock_user(&["-wait"]);
     let url = primary.url().replace("//", "//locks:secret@");
     let error = client(&url, ms(1000)).lock("a").acquire().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Refused);

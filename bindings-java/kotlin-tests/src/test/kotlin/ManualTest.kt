@@ -1,9 +1,10 @@
-import java.nio.file.Path
 import kotlin.io.path.readText
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import quorlock.Client
+import quorlock.testbed.Manual
+import quorlock.testbed.Testbed
 
 class ManualTest {
     @Test
@@ -36,10 +37,9 @@ class ManualTest {
 
     @Test
     fun theManualShowsTheExamples() {
-        val root = Path.of(System.getProperty("quorlock.root"))
-        for ((file, page) in listOf("Example.kt" to "java.md", "Coroutines.kt" to "reference/java.md")) {
-            val example = root.resolve("bindings-java/kotlin-tests/src/test/kotlin/$file").readText()
-            assertTrue(example in root.resolve("docs/$page").readText(), file)
+        for (file in listOf("Example.kt", "Coroutines.kt")) {
+            val example = Testbed.ROOT.resolve("bindings-java/kotlin-tests/src/test/kotlin/$file").readText()
+            assertTrue(example in Manual.text(), file)
         }
     }
 }

@@ -28,6 +28,7 @@ import quorlock.Lease;
 import quorlock.Lock;
 import quorlock.LockBusyException;
 import quorlock.LockLostException;
+import quorlock.testbed.Manual;
 import quorlock.testbed.Testbed;
 
 /** What holds for each of the manual's reactive recipes. */
@@ -53,7 +54,7 @@ abstract class RecipeTest {
         String file = getClass().getSimpleName().replace("Test", "Recipe.java");
         String source = Files.readString(Testbed.ROOT.resolve("bindings-java/reactive-tests/src/test/java/quorlock/reactive").resolve(file));
         String method = source.substring(source.indexOf("    static "), source.lastIndexOf('}')).indent(-4);
-        assertTrue(Files.readString(Testbed.ROOT.resolve("docs/reference/java.md")).contains("```java fragment\n" + method + "```"), method);
+        assertTrue(Manual.blocks("java fragment", Manual.text()).contains(method), method);
     }
 
     @Test

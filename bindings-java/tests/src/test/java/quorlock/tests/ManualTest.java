@@ -9,7 +9,6 @@ import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -18,6 +17,7 @@ import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 import org.junit.jupiter.api.io.TempDir;
+import quorlock.testbed.Manual;
 import quorlock.testbed.Testbed;
 
 @Tag("slow")
@@ -27,32 +27,11 @@ class ManualTest extends ServerTest {
     @TempDir
     Path folder;
 
-    private static List<String> blocks(String page, String language) throws IOException {
-        List<String> found = blocksOf(Files.readString(Testbed.ROOT.resolve(page)), language);
-        assertFalse(found.isEmpty(), page);
-        return found;
-    }
-
-    private static List<String> blocksOf(String text, String language) {
-        Pattern block = Pattern.compile("^```" + language + "\n(.*?)^```$", Pattern.DOTALL | Pattern.MULTILINE);
-        return block.matcher(text).results().map(it -> it.group(1)).toList();
-    }
-
-    /** Returns the Java programs of every page under docs/. */
-    private static List<String> examples() throws IOException {
-        List<String> found = new ArrayList<>();
-        try (Stream<Path> files = Files.walk(Testbed.ROOT.resolve("docs"))) {
-            for (Path page : files.filter(file -> file.toString().endsWith(".md")).sorted().toList()) {
-                found.addAll(blocksOf(Files.readString(page), "java"));
-            }
-        }
-        assertTrue(found.containsAll(blocks("docs/java.md", "java")));
-        return found;
-    }
-
     @TestFactory
     Stream<DynamicTest> everyExampleRunsAndLeavesNothingLocked() throws IOException {
-        return examples().stream().map(source -> DynamicTest.dynamicTest(className(source), () -> {
+        List<String> examples = Manual.blocks("java", Manual.text());
+        assertFalse(examples.isEmpty());
+        return examples.stream().map(source -> DynamicTest.dynamicTest(className(source), () -> {
             Path file = Files.writeString(folder.resolve(className(source) + ".java"), source.replace("redis://localhost", url));
             try (Jvm jvm = new Jvm(Jvm.JAVA, List.of("-XX:TieredStopAtLevel=1", "-cp", Jvm.JAR.toString(), file.toString()))) {
                 // After SIGTERM, the hook and the end of main race to end the JVM.
@@ -69,10 +48,12 @@ class ManualTest extends ServerTest {
 
     @Test
     void aMavenProjectOutsideTheCheckoutRunsTheReadmesExample() throws Exception {
-        String source = blocks("README.md", "java").get(0).replace("redis://localhost", url);
+        String readme = Files.readString(Testbed.ROOT.resolve("README.md"));
+        String source = Manual.blocks("java", readme).get(0).replace("redis://localhost", url);
         Files.writeString(Files.createDirectories(folder.resolve("src/main/java")).resolve("Orders.java"), source);
         // The manual may name the group of the published jars. `make jar` always installs the group quorlock.
-        String dependency = blocks("docs/java.md", "xml").get(0).replaceFirst("<groupId>.+</groupId>", "<groupId>quorlock</groupId>");
+        String dependency = Manual.block("xml", "<artifactId>quorlock</artifactId>")
+                .replaceFirst("<groupId>.+</groupId>", "<groupId>quorlock</groupId>");
         Files.writeString(folder.resolve("pom.xml"), """
                 <project>
                   <modelVersion>4.0.0</modelVersion>
