@@ -5,6 +5,10 @@ SHELL := /bin/bash
 MAKEFLAGS += --no-print-directory
 
 # The cargo profile: `release` is what users get, and `ci` builds faster and has debug assertions.
+# It is `ci` if every goal is a suite, so that `make install test-c` cannot install an unoptimized library.
+ifeq ($(filter-out test-%,$(or $(MAKECMDGOALS),help)),)
+export PROFILE ?= ci
+endif
 PROFILE ?= release
 PREFIX ?= /usr/local
 LIBDIR ?= $(PREFIX)/lib
@@ -27,15 +31,20 @@ export CARGO_TERM_PROGRESS_WHEN := never
 # Container images often set this. The tests start hundreds of interpreters, and each would compile its imports again.
 unexport PYTHONDONTWRITEBYTECODE
 
-EVERYDAY := check test ci test-all test-parts lint fmt test-rust test-python test-node test-c test-java sim demo dist docs
+# What `make help` lists: a heading, then its targets. Each has a description after `##`.
+HELP := Try: demo demo-fencing shop \
+  Build: wheel wheel-free-threaded npm jar clib cli install dist linux npm-packages command-archive dist-all docs \
+  Test: check test ci test-all test-parts sim setup \
+  Edit: fmt lint header \
+  Measure: bench bench-features bench-release
 
 .PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' -v everyday='$(EVERYDAY)' ' \
-	  FNR == 1 { rest = rest "\n" substr($$0, 3) "\n" } \
-	  /^[a-z0-9-]+:.*## / { line[$$1] = sprintf("  make %-24s %s\n", $$1, $$2); if (!index(" " everyday " ", " " $$1 " ")) rest = rest line[$$1] } \
-	  END { print "Everyday targets. Add PROFILE=ci to one suite, or it builds with optimization for up to 15 minutes."; n = split(everyday, names, " "); for (i = 1; i <= n; i++) printf "%s", line[names[i]]; printf "%s", rest } \
+help:
+	@awk -F ':.*## ' -v help='$(HELP)' ' \
+	  /^[a-z0-9-]+:.*## / { description[$$1] = $$2 } \
+	  END { n = split(help, words, " "); for (i = 1; i <= n; i++) if (words[i] ~ /:/) print words[i]; else printf "  make %-20s %s\n", words[i], description[words[i]] } \
 	' $(MAKEFILE_LIST)
+	@echo "tests/README.md names the single suites, such as test-python, and bench/README.md the other benchmarks."
 
 # In this order, because a rule needs the variables in its first line to be defined already.
 include $(patsubst %,make/%.mk,setup packages release demo test lint test-rust \

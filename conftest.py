@@ -6,8 +6,8 @@ import pytest
 
 COMMANDS = """The Python tests need a built wheel and their own environment. Run one of these, which install both:
 
-    make test-python-fast PROFILE=ci    the quick tests of the Python package
-    make test                           the quick tests of every language but Java
+    make test-python-fast    the quick tests of the Python package
+    make test                the quick tests of every language but Java
 
 tests/README.md lists the other suites, and shows how to run a single file."""
 

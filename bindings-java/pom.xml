@@ -127,7 +127,7 @@
                 </goals>
                 <configuration>
                   <target>
-                    <echo level="info">No test has run: they need the native library and real servers. In the repository's root, run: make test-java-fast PROFILE=ci</echo>
+                    <echo level="info">No test has run: they need the native library and real servers. In the repository's root, run: make test-java-fast</echo>
                   </target>
                 </configuration>
               </execution>

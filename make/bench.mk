@@ -23,24 +23,24 @@ bench-features: setup-redis ## benchmark every feature against the fastest peer 
 	$(PYTHON) -B bench/features.py --cache $(TARGET)/bench-cache --out $(TARGET)/bench/features.md $(FEATURES)
 
 .PHONY: bench-stores
-bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark latency and handoff on the backends other than Redis against their native locks
+bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed # benchmark latency and handoff on the backends other than Redis against their native locks
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)
 
 .PHONY: bench-crowds
-bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark up to 100,000 waiters in 5 minutes (CROWDS: see bench/README.md)
+bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed # benchmark up to 100,000 waiters in 5 minutes (CROWDS: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache bench/run.sh --prepare peers-java peers-py
 	$(TARGET)/test-python/bin/python -B bench/crowds.py --cache $(TARGET)/bench-cache --plot $(TARGET)/bench/waiter-load.svg $(CROWDS)
 
 .PHONY: bench-replicated
-bench-replicated: setup-redis $(TARGET)/test-python/.$(PROFILE) testbed ## compare the Java client with Redisson under Sentinel with one replica, in 2 minutes
+bench-replicated: setup-redis $(TARGET)/test-python/.$(PROFILE) testbed # compare the Java client with Redisson under Sentinel with one replica, in 2 minutes
 	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare ours-java peers-java
 	$(TARGET)/test-python/bin/python -B bench/replicated.py --cache $(TARGET)/bench-cache
 
 .PHONY: bench-overload
-bench-overload: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## check that overloaded locks and rate limits keep their throughput, in 9 minutes (OVERLOAD: see bench/README.md)
+bench-overload: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed # check that overloaded locks and rate limits keep their throughput, in 9 minutes (OVERLOAD: see bench/README.md)
 	$(TARGET)/test-python/bin/python -B bench/overload.py $(OVERLOAD)
 
 .PHONY: bench-sale
-bench-sale: setup-redis setup-databases testbed ## benchmark a sale from two Spring Boot instances against Redisson and a row lock in about 30 minutes (SALE: see bench/README.md)
+bench-sale: setup-redis setup-databases testbed # benchmark a sale from two Spring Boot instances against Redisson and a row lock in about 30 minutes (SALE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare sale
 	$(PYTHON) -B bench/sale.py --cache $(TARGET)/bench-cache --out $(TARGET)/bench $(SALE)

@@ -5,4 +5,4 @@ docs: setup-doxygen setup-java $(TARGET)/site-tools/.made ## build the documenta
 	site/build.sh
 
 .PHONY: test-docs
-test-docs: docs ## the same as docs
+test-docs: docs # the same as docs

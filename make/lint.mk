@@ -7,11 +7,10 @@ fmt: ## format the Rust code
 .PHONY: lint
 lint: test-lint ## check formatting, clippy, ruff, oxlint, luacheck, shellcheck, types and the project rules
 .PHONY: test-lint
-test-lint: setup-sqlite lint-python lint-node lint-scripts ## the same as lint
+test-lint: setup-sqlite lint-python lint-node lint-scripts # the same as lint
 	$(REQUIRE_GIT)
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
-	@! grep -E '^[a-z][a-z0-9-]*:' Makefile make/*.mk | grep -v ' ## ' || { echo "these targets need a description for make help"; exit 1; }
 	$(PYTHON) tools/lint.py
 	$(PYTHON) tools/layers.py
 	$(PYTHON) tools/tests/layers.py
@@ -28,22 +27,22 @@ $(TARGET)/lint-tools/.made: tools/requirements-lint.txt
 
 # mypy gets the files that ruff lints, except tests and the package, which its own test checks as installed.
 .PHONY: lint-python
-lint-python: setup-build $(TARGET)/lint-tools/.made ## lint and type-check the Python
+lint-python: setup-build $(TARGET)/lint-tools/.made # lint and type-check the Python
 	$(LINTERS)/ruff check --quiet
 	$(LINTERS)/ruff check --show-files | sed 's|^$(CURDIR)/||' | grep -vE '(^|/)tests/|^bindings-python/python/' | xargs $(LINTERS)/mypy
 
 .PHONY: lint-node
-lint-node: bindings-node/node_modules/.made ## lint and type-check the JavaScript
+lint-node: bindings-node/node_modules/.made # lint and type-check the JavaScript
 	cd bindings-node && npm run --silent lint
 
 .PHONY: lint-scripts
-lint-scripts: setup-lint ## lint the Lua and shell scripts that are newer than their linters
+lint-scripts: setup-lint # lint the Lua and shell scripts that are newer than their linters
 	$(REQUIRE_GIT)
 	$(PYTHON) tools/lint_scripts.py
 	$(PYTHON) tools/tests/script_linters.py
 
 .PHONY: test-workflows
-test-workflows: setup-build ## check the GitHub workflows with actionlint
+test-workflows: setup-build # check the GitHub workflows with actionlint
 	tools/conda.sh $(TARGET)/actionlint 'actionlint ==1.7.12' shellcheck
 	for file in .github/workflows/*.yml; do \
 	  PATH=$(abspath $(TARGET))/actionlint/bin:$$PATH actionlint $$file; echo "ok $$file"; \
@@ -55,16 +54,16 @@ $(TARGET)/cargo-deny: setup-build
 	tools/conda.sh $@ 'cargo-deny ==0.19.0'
 
 .PHONY: test-dependencies advisories notices
-test-dependencies: $(TARGET)/cargo-deny ## check the licences, bans and sources of the Rust dependencies, and LICENSE-THIRD-PARTY
+test-dependencies: $(TARGET)/cargo-deny # check the licences, bans and sources of the Rust dependencies, and LICENSE-THIRD-PARTY
 	for check in licenses bans sources; do $(CARGO_DENY) check $$check; echo "ok cargo deny check $$check"; done
 	$(PYTHON) tools/notices.py | cmp - LICENSE-THIRD-PARTY || { echo "LICENSE-THIRD-PARTY is out of date: run make notices"; exit 1; }
 	@echo "ok LICENSE-THIRD-PARTY"
 
 # This is not in `make test-all`, because it needs GitHub, and its result changes without a commit.
-advisories: $(TARGET)/cargo-deny ## look up the Rust dependencies in the RustSec advisory database
+advisories: $(TARGET)/cargo-deny # look up the Rust dependencies in the RustSec advisory database
 	$(CARGO_DENY) check advisories
 
-notices: ## regenerate LICENSE-THIRD-PARTY
+notices: # regenerate LICENSE-THIRD-PARTY
 	@mkdir -p $(TARGET)
 	$(PYTHON) tools/notices.py >$(TARGET)/LICENSE-THIRD-PARTY
 	mv $(TARGET)/LICENSE-THIRD-PARTY .

@@ -36,7 +36,7 @@ linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive, Node.js addon and Ja
 	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python)
 
 .PHONY: sources
-sources: $(TOOLS)/.made ## build the source packages: sdist and crate
+sources: $(TOOLS)/.made # build the source packages: sdist and crate
 	$(TOOLS)/bin/maturin sdist --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python
 	cargo package --quiet --allow-dirty --no-verify -p quorlock
 	install -D -m 644 -t $(PACKAGES)/rust $(or $(CARGO_TARGET_DIR),$(TARGET))/package/quorlock-$(VERSION).crate
@@ -61,7 +61,7 @@ command-archive: $(TOOLS)/.zig ## pack the static command for any Linux with thi
 
 # The files are listed without their folders, as the release page has them.
 .PHONY: checksums
-checksums: ## write SHA256SUMS for the archives and jars in target/packages
+checksums: # write SHA256SUMS for the archives and jars in target/packages
 	cd $(PACKAGES) && sha256sum c/* cli/* java/*.jar | sed 's|  .*/|  |' >SHA256SUMS
 
 .PHONY: dist

@@ -54,11 +54,11 @@ $(TARGET)/programs/.made: tools/programs.sh
 	@touch $@
 
 .PHONY: testbed
-testbed: $(TARGET)/programs/.made ## build the program that starts servers for the tests
+testbed: $(TARGET)/programs/.made # build the program that starts servers for the tests
 	cargo build --quiet --profile ci -p quorlock-tests --bins
 
 .PHONY: servers
-servers: setup-build $(TARGET)/servers/.made ## install every tested version of Redis and Valkey into target/servers
+servers: setup-build $(TARGET)/servers/.made # install every tested version of Redis and Valkey into target/servers
 $(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 	@echo "== servers of other versions into $(@D)"
 	rm -rf $(@D)
@@ -82,6 +82,6 @@ $(TARGET)/etcd-3.7/.made: tools/etcd/go.sum $(TARGET)/etcd-3.5/.made
 MYSQL_8.4 := 8.4.2
 MYSQL_9 := 9.6.0
 .PHONY: mysql-servers $(TARGET)/mysql-8.4 $(TARGET)/mysql-9
-mysql-servers: $(TARGET)/mysql-8.4 $(TARGET)/mysql-9 ## install MySQL 8.4 and 9 into target
+mysql-servers: $(TARGET)/mysql-8.4 $(TARGET)/mysql-9 # install MySQL 8.4 and 9 into target
 $(TARGET)/mysql-8.4 $(TARGET)/mysql-9: $(TARGET)/mysql-%: setup-build
 	tools/conda.sh $@ 'mysql-server ==$(MYSQL_$*)' $(if $(filter 9,$*),'mysql-client ==$(MYSQL_9)')

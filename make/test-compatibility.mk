@@ -17,12 +17,12 @@ COMPATIBILITY := QUORLOCK_BUILT=$(BUILT) $(TARGET)/test-python/bin/python -m pyt
 RUST_API := tests/compatibility/test_rust.py
 
 .PHONY: test-compatibility test-compatibility-fast test-compatibility-slow test-compatibility-rust
-test-compatibility: test-compatibility-fast test-compatibility-slow test-compatibility-rust ## compare every public interface with the last release
+test-compatibility: test-compatibility-fast test-compatibility-slow test-compatibility-rust # compare every public interface with the last release
 
-test-compatibility-fast: $(COMPATIBILITY_NEEDS) ## the part of test-compatibility that is in `make ci`
+test-compatibility-fast: $(COMPATIBILITY_NEEDS) # the part of test-compatibility that is in `make ci`
 	$(COMPATIBILITY) tests/compatibility -m 'not slow'
 
-test-compatibility-slow: $(COMPATIBILITY_NEEDS) $(TARGET)/japicmp/.made ## the rest of test-compatibility, except Rust
+test-compatibility-slow: $(COMPATIBILITY_NEEDS) $(TARGET)/japicmp/.made # the rest of test-compatibility, except Rust
 	$(COMPATIBILITY) tests/compatibility -m slow --ignore $(RUST_API)
 
 # This needs no package of quorlock, so it has its own pytest and can run in an idle lane.
@@ -30,5 +30,5 @@ $(TARGET)/rust-api-tools/.made: bindings-python/requirements-test.txt
 	tools/venv.sh $(@D) --no-compile $$(grep -E '^pytest(-timeout)?==' $<)
 	@touch $@
 
-test-compatibility-rust: setup-build $(SEMVER_CHECKS) $(TARGET)/rust-api-tools/.made ## compare the Rust API with the last release
+test-compatibility-rust: setup-build $(SEMVER_CHECKS) $(TARGET)/rust-api-tools/.made # compare the Rust API with the last release
 	QUORLOCK_SEMVER_CHECKS=$(abspath $(SEMVER_CHECKS)) $(TARGET)/rust-api-tools/bin/pytest -q -o addopts= -p no:cacheprovider $(RUST_API)

@@ -46,15 +46,15 @@ PYTEST_NEEDS := setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
 PYTEST_BINDING := PYTHONPATH=tests/testbed $(PYTEST) -p slow_marker --strict-markers bindings-python/tests
 
 .PHONY: test-python test-python-fast test-python-timing test-python-slow
-test-python: test-python-fast test-python-timing test-python-slow ## test the wheel in a venv: pytest, stubs and types
+test-python: test-python-fast test-python-timing test-python-slow # test the wheel in a venv: pytest, stubs and types
 
-test-python-fast: $(PYTEST_NEEDS) ## the part of test-python that is in `make test`
+test-python-fast: $(PYTEST_NEEDS) # the part of test-python that is in `make test`
 	$(PYTEST_BINDING) -m 'not slow and not timing'
 
-test-python-timing: $(PYTEST_NEEDS) ## the part of test-python that is in test-timing
+test-python-timing: $(PYTEST_NEEDS) # the part of test-python that is in test-timing
 	$(PYTEST_BINDING) -m timing
 
-test-python-slow: $(PYTEST_NEEDS) setup-databases ## the rest of test-python
+test-python-slow: $(PYTEST_NEEDS) setup-databases # the rest of test-python
 	$(PYTEST_BINDING) -m 'slow and not timing'
 
 OUTSIDE_NEEDS := $(PYTEST_NEEDS) setup-databases $(TARGET)/programs/.made
@@ -67,50 +67,46 @@ PYTEST_SUITES := $(PYTEST) --timeout 240 --ignore $(TRAFFIC)
 
 # One overloaded lock keeps its clients and its server busy on more than one core, so these run one at a time.
 .PHONY: test-traffic
-test-traffic: $(OUTSIDE_NEEDS) mysql-servers ## the part of test-backends that needs an idle machine
+test-traffic: $(OUTSIDE_NEEDS) mysql-servers # the part of test-backends that needs an idle machine
 	$(PYTEST) -n 0 --timeout 240 $(TRAFFIC)
 
 .PHONY: test-backends test-cli test-integrations
-test-backends: $(BACKENDS_NEED) ## test locks on PostgreSQL, MySQL, etcd and ZooKeeper, with faults
+test-backends: $(BACKENDS_NEED) # test locks on PostgreSQL, MySQL, etcd and ZooKeeper, with faults
 	$(PYTEST_SUITES) tests/backends
 	@$(MAKE) test-traffic
 
-test-cli: $(CLI_NEEDS) ## test the `quorlock` command: the static binary, and those of the wheel and the npm package
+test-cli: $(CLI_NEEDS) # test the `quorlock` command: the static binary, and those of the wheel and the npm package
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST_SUITES) tests/cli
 
-test-integrations: $(INTEGRATIONS_NEED) ## test quorlock with redis-py's own lock tests, frameworks, OpenTelemetry and Prometheus
+test-integrations: $(INTEGRATIONS_NEED) # test quorlock with redis-py's own lock tests, frameworks, OpenTelemetry and Prometheus
 	$(PYTEST_SUITES) tests/integrations
 
 .PHONY: test-manual
-test-manual: $(INTEGRATIONS_NEED) ## run the manual's programs for frameworks, schedulers and backups
+test-manual: $(INTEGRATIONS_NEED) # run the manual's programs for frameworks, schedulers and backups
 	$(PYTEST_SUITES) $(MANUAL)
 
-.PHONY: test-outside test-outside-fast test-backends-fast test-cli-fast test-outside-slow
-test-outside: lint-python test-outside-fast test-outside-slow test-traffic ## run test-backends, test-cli and test-integrations
-
-test-outside-fast: test-backends-fast test-cli-fast ## the part of test-outside that is in `make test`
-
-test-backends-fast: $(OUTSIDE_NEEDS) ## the parts of test-backends and test-integrations that are in `make test`
+.PHONY: test-backends-fast test-cli-fast test-outside-slow
+test-backends-fast: $(OUTSIDE_NEEDS) # the parts of test-backends and test-integrations that are in `make test`
 	$(PYTEST_SUITES) tests/backends tests/integrations $(MANUAL) -m 'not slow'
 	$(PYTHON) tests/backends/mutants.py --check
 
-test-cli-fast: $(OUTSIDE_NEEDS) ## the part of test-cli that is in `make test`, and the tests of tools/
+test-cli-fast: $(OUTSIDE_NEEDS) # the part of test-cli that is in `make test`, and the tests in tools/tests
 	$(PYTEST_SUITES) -c tests/pytest.ini tests/cli tools/tests -m 'not slow'
 
 # One pytest run for all three, so that their tests fill each other's waits.
-test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) ## the rest of test-outside, except test-traffic
+test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) # the slow tests of test-backends, test-cli, test-integrations and test-manual
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST_SUITES) tests/backends tests/cli tests/integrations $(MANUAL) -m slow
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
 
 # The events mostly wait, so several backends run at a time.
 .PHONY: test-operations
-test-operations: $(OUTSIDE_NEEDS) setup-iproute mysql-servers $(TARGET)/etcd-3.5/.made $(TARGET)/etcd-3.7/.made ## run failures and maintenance on every backend, and check the table in docs/reference/failures.md (CELLS='etcd and slow')
+test-operations: $(OUTSIDE_NEEDS) setup-iproute mysql-servers $(TARGET)/etcd-3.5/.made $(TARGET)/etcd-3.7/.made # run failures and maintenance on every backend, and check the table in docs/reference/failures.md (CELLS='etcd and slow')
 	$(PYTEST) -n 5 tests/faults/operations $(if $(CELLS),-k '$(CELLS)')
 
 .PHONY: store-mutants
-store-mutants: setup-curator setup-redis setup-databases testbed ## inject bugs into the database backends, and check that a test on a real server finds each
+store-mutants: setup-curator setup-redis setup-databases testbed # inject bugs into the database backends, and check that a test on a real server finds each
 	$(MAKE) PROFILE=ci $(TARGET)/test-python/.ci
 	$(TARGET)/test-python/bin/python tests/backends/mutants.py
 
@@ -129,7 +125,7 @@ $(LAST_RELEASE_TREE)/venv/.made: $(LAST_RELEASE_TREE)/.extracted bindings-python
 	@touch $@
 
 .PHONY: last-release test-mixed-versions
-last-release: $(LAST_RELEASE_TREE)/venv/.made ## build the last release's wheel, and install it into target/releases/COMMIT/venv
+last-release: $(LAST_RELEASE_TREE)/venv/.made # build the last release's wheel, and install it into target/releases/COMMIT/venv
 
-test-mixed-versions: $(OUTSIDE_NEEDS) mysql-servers last-release ## test that this version and the last release share every primitive on every backend
+test-mixed-versions: $(OUTSIDE_NEEDS) mysql-servers last-release # test that this version and the last release share every primitive on every backend
 	$(PYTEST_SUITES) -n 4 tests/compatibility/mixed_versions

@@ -31,7 +31,7 @@ ON_CI_DEPENDENCIES = RUSTC_WRAPPER=$(CURDIR)/tests/sim/rustc.sh cargo $(1) --qui
 
 # This runs the mutated copy of the core with no mutant active, which saves a second build.
 .PHONY: test-sim
-test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS of it
+test-sim: setup-build # lint the simulation, and run its slow cases and SEEDS of it
 	$(call ON_CI_DEPENDENCIES,clippy) --all-targets -- -D warnings
 	$(MAKE) test-sim-cases CASE=slow::
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
@@ -48,22 +48,22 @@ test-sim: setup-build ## lint the simulation, and run its slow cases and SEEDS o
 
 # Each simulated process keeps a file descriptor until all cases have ended.
 .PHONY: test-sim-cases
-test-sim-cases: setup-build ## run the scripted cases on the simulated clock, except those in a `mod slow`, or all whose names contain CASE
+test-sim-cases: setup-build # run the scripted cases on the simulated clock, except those in a `mod slow`, or all whose names contain CASE
 	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) --test cases $(or $(CASE),-- --skip slow::) $(REQUIRE_MATCH)
 
 .PHONY: test-sim-fast
-test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
+test-sim-fast: setup-build # run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
 	$(call ON_CI_DEPENDENCIES,build)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 0 $(FAST_SEEDS)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 800000001 1
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 700000001 2
 
 .PHONY: test-mutants-build
-test-mutants-build: setup-build ## check that the mutated copy of the core compiles
+test-mutants-build: setup-build # check that the mutated copy of the core compiles
 	$(PYTHON) tests/sim/mutants.py --compiles
 
 .PHONY: mutants
-mutants: test-mutants ## inject bugs into the core, and check that the simulation finds each
+mutants: test-mutants # inject bugs into the core, and check that the simulation finds each
 .PHONY: test-mutants
-test-mutants: setup-build ## the same as mutants
+test-mutants: setup-build # the same as mutants
 	$(PYTHON) tests/sim/mutants.py

@@ -66,7 +66,7 @@ ci: ## run what every change must pass: `make test`, lint, Java's quick tests an
 	$(REQUIRE_GIT)
 	@failed=0; $(MAKE) test || failed=1; $(MAKE) ci-checks || failed=1; exit $$failed
 
-ci-checks: ## run what `make ci` adds to `make test`
+ci-checks: # run what `make ci` adds to `make test`
 	@$(MAKE) test-parts PARTS='$(ALL_CI)'
 
 .PHONY: test-all
@@ -75,7 +75,7 @@ test-all: ## run `make ci`, then the slow and rarely affected tests, and print t
 	$(MAKE) test-slow || failed=1; exit $$failed
 
 .PHONY: test-slow
-test-slow: ## run what `make test-all` adds to `make test`
+test-slow: # run what `make test-all` adds to `make test`
 	@$(MAKE) test-parts PARTS='$(ALL_CI) $(ALL_SLOW)'
 
 # The counts include the logs of earlier parts, back to the last `make test`.
@@ -95,25 +95,25 @@ test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
 	  --alone $(call lane,$(TIMING) $(PORTS) $(ALONE))
 
 .PHONY: parts-matrix
-parts-matrix: ## print the PARTS of each job of the workflow test-all.yml, as JSON
+parts-matrix: # print the PARTS of each job of the workflow test-all.yml, as JSON
 	@printf '"%s"\n' $(foreach list,$(MATRIX),'$($(list))') | paste -sd , | sed 's/.*/[&]/'
 
 # These tests mostly sleep, so two languages run at a time.
 .PHONY: test-timing
-test-timing: ## run the tests that have an upper bound on real time; they need an idle machine
+test-timing: # run the tests that have an upper bound on real time; they need an idle machine
 	@$(MAKE) --jobs=2 --keep-going --output-sync test-python-timing test-node-timing test-c-timing test-rust-timing
 
 # Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
 # run beside cargo, which does not always fill both cores.
 .PHONY: test-build test-install
-test-build: ## compile the libraries and install the tools that the tests need
+test-build: # compile the libraries and install the tools that the tests need
 	$(SETUP) $(APT) rust redis sqlite tls databases cxx libuv
 	@$(call together, \
 	  cargo build --profile ci -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests, \
 	  $(PLAIN_MAKE) $(patsubst %,%/.made,$(TOOLS) $(TARGET)/programs bindings-node/node_modules $(TARGET)/test-python))
 
 # This leaves a core free for much of the time, so the parts without deadlines start beside it.
-test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) ## build the test programs, and install the packages for the tests
+test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) # build the test programs, and install the packages for the tests
 	$(RUST_TESTS) --no-run
 
 # Runs two commands concurrently, waits for both, and fails if either does. Without `env`, the first one would ignore Ctrl-C.

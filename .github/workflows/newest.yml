@@ -20,4 +20,4 @@ jobs:
       # All Python packages lose their pins, because an older release may have no wheel for this Python.
       - run: sed -i 's/==.*//' bindings-python/requirements-*.txt tests/requirements.txt
       - run: npm install --prefix bindings-node --package-lock-only --ignore-scripts --save-dev ioredis@latest
-      - run: make --keep-going PROFILE=ci test-python-fast test-node-fast test-backends-fast
+      - run: make --keep-going test-python-fast test-node-fast test-backends-fast

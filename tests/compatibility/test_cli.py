@@ -84,7 +84,9 @@ def test_breaks_are_reported(tmp_path):
 
 
 def make_targets(tree):
-    return set(re.findall(r"^  (make \S+)", run("make", "help", cwd=tree).stdout, re.M))
+    rules = run("make", "--print-data-base", "help", cwd=tree).stdout
+    # A name that only .PHONY mentions has neither prerequisites nor a recipe.
+    return {f"make {name}" for name, rule in re.findall(r"^([a-z][a-z0-9-]*):(.*(?:\n.+)*)", rules, re.M) if re.search(r"\A .|\n\t", rule)}
 
 
 def make_breaks(release, tree):

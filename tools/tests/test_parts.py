@@ -101,7 +101,7 @@ def scheduled(parts):
 def test_every_part_is_a_target_and_has_a_lane():
     error = make("--dry-run", "test-parts", "PARTS=java jaav").stderr
     parts = set(re.search(r"unknown PARTS: jaav\. The parts are: ([^.]+)", error)[1].split())
-    assert parts <= set(re.findall(r"^  make test-(\S+)", make("help").stdout, re.M))
+    assert parts <= set(re.findall(r"^test-([\w-]+):", make("--print-data-base", "help").stdout, re.M))
     assert scheduled(parts) == parts
     assert scheduled(["java", "timing"]) == {"java", "timing"}
 
@@ -162,9 +162,22 @@ timeout 60 sh -c 'until [ $(wc -l <"$0") = 2 ]; do sleep 0.05; done' "$0.ran" &&
     assert (run.returncode == 0) == (failing == "nothing")
 
 
-def test_help_starts_with_the_everyday_targets():
-    first = re.findall(r"^  make (\S+)", make("help").stdout.partition("\n\n")[0], re.M)
-    assert len(first) == 16 and first[:4] == ["check", "test", "ci", "test-all"]
+def test_help_is_short_and_describes_each_target():
+    listed = dict(re.findall(r"^  make (\S+) *(.*)", make("help").stdout, re.M))
+    assert {"demo", "check", "test", "ci", "test-all"} <= set(listed) and len(listed) <= 32
+    assert all(listed.values())
+
+
+@pytest.mark.parametrize(
+    ("arguments", "profile"),
+    [("test-a", "ci"), ("test-a test-b", "ci"), ("test-a PROFILE=release", "release"), ("build-a", "release"), ("build-a test-a", "release")],
+)
+def test_suites_and_what_they_build_use_the_quick_profile_unless_told_otherwise(tmp_path, monkeypatch, arguments, profile):
+    for name in ("PROFILE", "MAKEFLAGS", "MFLAGS"):
+        monkeypatch.delenv(name, raising=False)
+    goals = tmp_path / "goals.mk"
+    goals.write_text(f"include Makefile\nbuild-a:\n\t@echo $(PROFILE)\ntest-a test-b:\n\t@echo $(PROFILE); make -f {goals} build-a\n")
+    assert set(make("-f", goals, *arguments.split()).stdout.split()) == {profile}
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
