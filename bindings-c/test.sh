@@ -120,12 +120,29 @@ header() {
 # Each program or function of the manual compiles as it stands there.
 readme() {
     awk -v to="$work/readme" '/^```c( fragment)?$/ { file = to (++n) ".c"; next } /^```$/ { file = "" } file { print >file }' \
-        bindings-c/README.md docs/*.md docs/reference/*.md
+        bindings-c/README.md docs/*.md
     for source in "$work"/readme*.c; do
         # shellcheck disable=SC2086
         gcc -std=c23 $strict -c "$source" -o "${source%.c}.o" $flags
     done
     echo "ok readme"
+}
+
+# Each C file of examples/c-api compiles, and each program among them runs on a new server. `scopes` runs those in C++.
+api_examples() {
+    for source in examples/c-api/*.c; do
+        example=$work/example_$(basename "$source" .c)
+        sed "s|redis://localhost|unix://$work/redis.sock|" "$source" >"$example.c"
+        # shellcheck disable=SC2086
+        gcc -std=c23 $strict -c "$example.c" -o "$example.o" $flags
+        grep -q '^int main' "$source" || continue
+        # shellcheck disable=SC2086
+        gcc "$example.o" -o "$example" $flags
+        server
+        said=$(timeout 60 "$example" 2>&1) || fail "$source: $said"
+        end_server
+    done
+    echo "ok api_examples"
 }
 
 behaviour() { program behaviour; }
@@ -161,7 +178,8 @@ non_blocking() {
 loops() { (flags="$flags $(pkg-config --cflags --libs libuv)" && program loops); }
 scopes() {
     awk -v to="$work/page" '/^```cpp$/ { file = to (++n) ".cc"; next } /^```$/ { file = "" } file { print >file }' \
-        docs/c.md docs/reference/c.md
+        docs/*.md
+    for source in examples/c-api/*.cc; do cp "$source" "$work/page_$(basename "$source")"; done
     sed -i "s|redis://localhost|unix://$work/redis.sock|" "$work"/page*.cc
     server
     for source in "$tests/scopes.cc" "$tests/handlers.cc" "$work"/page*.cc; do
@@ -341,7 +359,7 @@ END
     echo "ok archive: by CMake and by pkg-config"
 )
 
-# A program of docs/other-languages.md takes its lock, and leaves nothing behind.
+# An example in Go, PHP or Ruby takes its lock, and leaves nothing behind.
 host() {
     name=$1
     shift
@@ -351,11 +369,14 @@ host() {
     echo "ok $name"
 }
 
-# Runs the code of docs/other-languages.md verbatim. Ruby runs only if it is installed.
+# Runs the command of docs/other-languages.md and the examples that it links to, verbatim. Ruby runs only if it is installed.
 hosts() {
     mkdir "$work/hosts"
     awk -v to="$work/hosts/page." '/^```[a-z]+$/ { file = to substr($0, 4); next } /^```$/ { file = "" } file { print >file }' \
         docs/other-languages.md
+    cp examples/go/lock.go "$work/hosts/page.go"
+    cp examples/php/lock.php "$work/hosts/page.php"
+    cp examples/ruby/lock.rb "$work/hosts/page.ruby"
     (
         cd "$work/hosts"
         sed -i "s|redis://localhost|unix://$work/redis.sock|" page.*
@@ -425,7 +446,7 @@ beside() {
 
 # `make test` runs `fast` and `timing`, and `make test-all` adds `slow` and `leaks`.
 fast() {
-    beside scenarios exports header readme atomic transaction memory request cancel guest daemon forks \
+    beside scenarios exports header readme api_examples atomic transaction memory request cancel guest daemon forks \
         loops scopes ending scheduled completion_queue non_blocking abandon monitoring libuv_daemon single_instance
 }
 # These programs have upper bounds on real time (SLACK_MS).

@@ -1,5 +1,5 @@
 // A service in Go, where two calls in a row may run on different threads: each request gets the error of its own call, and its
-// context ends its own wait. Built together with the program of docs/other-languages.md, whose main is `page` here.
+// context ends its own wait. Built together with examples/go/lock.go, whose main is `page` here.
 package main
 
 /*
