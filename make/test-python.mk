@@ -102,7 +102,7 @@ test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) # the slow tests of tes
 
 # The events mostly wait, so several backends run at a time.
 .PHONY: test-operations
-test-operations: $(OUTSIDE_NEEDS) setup-iproute mysql-servers $(TARGET)/etcd-3.5/.made $(TARGET)/etcd-3.7/.made # run failures and maintenance on every backend, and check the table in docs/reference/failures.md (CELLS='etcd and slow')
+test-operations: $(OUTSIDE_NEEDS) setup-iproute mysql-servers $(TARGET)/etcd-3.5/.made $(TARGET)/etcd-3.7/.made # run failures and maintenance on every backend, and check the table in tests/faults/operations/README.md (CELLS='etcd and slow')
 	$(PYTEST) -n 5 tests/faults/operations $(if $(CELLS),-k '$(CELLS)')
 
 .PHONY: store-mutants

@@ -74,7 +74,7 @@ print(f"ok version: every file compared with {version}")
 FROM_SERVERS = {
     *("DB index is out of range", "unknown command 'EVAL'", "max number of clients reached", "command called from script", "TIME"),
     *("no permissions to", "can't run this command or subcommand", "OOM command not allowed"),
-    *("password authentication failed for user", "permission denied for", "does not exist"),
+    *("password authentication failed for user", "does not exist"),
 }
 sources = "".join(re.sub(r"\\\n\s*", "", path.read_text()) for folder in ("core/src", "cli/src") for path in (ROOT / folder).rglob("*.rs"))
 sources += "".join(path.read_text() for pattern in ("python/python/**/*.py", "node/lib/*.js", "*/src/*.rs") for path in ROOT.glob(f"bindings-{pattern}"))

@@ -1075,7 +1075,7 @@ def test_the_pages_statements(database: Database) -> None:
 
 
 def test_a_conflict_is_decided_in_a_new_transaction(servers: dict[str, dict[str, Any]], tmp_path: Path) -> None:
-    """What docs/reference/fence-columns.md and docstrings say of MariaDB's innodb_snapshot_isolation and of PostgreSQL's REPEATABLE READ."""
+    """What the docstrings say of MariaDB's innodb_snapshot_isolation and of PostgreSQL's REPEATABLE READ."""
     for kind, code in (("mariadb", "1020"), ("postgresql", "could not serialize")):
         database = make(kind, servers, tmp_path)
         with closing(database.connect()) as late, closing(late.cursor()) as cursor:

@@ -18,12 +18,8 @@ fn main() -> io::Result<()> {
 
 fn pages(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut pages = vec![root.join("README.md"), root.join("core/README.md")];
-    for folder in ["docs", "docs/reference"].map(|name| root.join(name)) {
-        if folder.is_dir() {
-            for entry in fs::read_dir(folder)? {
-                pages.push(entry?.path());
-            }
-        }
+    for entry in fs::read_dir(root.join("docs"))? {
+        pages.push(entry?.path());
     }
     pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
     pages.sort();

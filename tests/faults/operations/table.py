@@ -1,9 +1,12 @@
-"""Reads the manual's tables of events, of budgets and of TTLs."""
+"""Reads the tables of events and of budgets in README.md, and the manual's table of TTLs."""
 
+import re
 from dataclasses import dataclass
+from pathlib import Path
 
 from manual import pages
 
+README = Path(__file__).with_name("README.md").read_text()
 NOT_APPLICABLE = "–"
 DOCUMENTED_FAULTS = {"lost", "late", "stalled", "first call"}
 
@@ -16,22 +19,22 @@ class Cell:
 
 def read_table():
     """Returns the cells by event and backend. A cell is None where the event does not apply."""
-    return read("Event", parse)
+    return read(README, "Event", parse)
 
 
 def read_budgets():
     """Returns the budgets of a healthy system, by what is counted and by backend."""
-    return read("At most", int)
+    return read(README, "At most", int)
 
 
 def read_ttls() -> dict[str, float]:
     """Returns the TTL that survives a failover, by the first word of the deployment."""
-    cells = read("Deployment", str).items()
+    cells = read(pages.MANUAL, "Deployment", str).items()
     return {row.split()[0].strip(","): float(cell.removesuffix(" s")) for (row, column), cell in cells if column == "TTL"}
 
 
-def read(corner, parse_cell):
-    header, _, *rows = pages.find(rf"^\| {corner} \|.*\n(?:\|.*\n)+").splitlines()
+def read(text, corner, parse_cell):
+    header, _, *rows = pages.only(re.findall(rf"^\| {corner} \|.*\n(?:\|.*\n)+", text, re.MULTILINE), corner).splitlines()
     backends = split(header)[1:]
     return {(row, backend): parse_cell(cell) for row, *cells in map(split, rows) for backend, cell in zip(backends, cells, strict=True)}
 

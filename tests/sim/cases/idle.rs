@@ -1,4 +1,4 @@
-//! What an hour on a healthy system costs. The budgets are those of `docs/reference/failures.md`.
+//! What an hour on a healthy system costs. The budgets are those of `tests/faults/operations/README.md`.
 
 use crate::support::*;
 use quorlock_sim::case::Database::*;

@@ -1,4 +1,4 @@
-//! The lifetimes in `docs/redis-keys.md` and `docs/reference/fencing.md`.
+//! The lifetimes in `docs/redis.md` and `docs/fencing.md`.
 
 use crate::support::*;
 use quorlock::{Begun, ElectionOptions, Rate, RunOnceOptions};

@@ -163,7 +163,7 @@ abstract class EarlierReadsTest extends SharedShopTest {
         }));
     }
 
-    /** docs/reference/spring.md lists this case. Hibernate takes such a value as changed, and so writes all columns before a query. */
+    /** LoadedEntities.REFRESH lists this case. Hibernate takes such a value as changed, and so writes all columns before a query. */
     @Test
     void onlyARefusalStopsTheAutomaticFlushOfAConvertedValueWithoutEquals() {
         BiConsumer<String, Consumer<Runnable>> sellTwo = (note, method) -> {
