@@ -1,6 +1,6 @@
 """Checks the READMEs and the pages under docs/. test.py includes these checks, so that the packages are installed only once.
 
-    python3 tests/manual/check_manual.py --text     links, tables, search terms and pictures; needs no build
+    python3 tests/manual/check_manual.py --text     links, tables, search terms, lengths and pictures; needs no build
     python3 tests/manual/check_manual.py [words]    the code blocks too, or only the checks whose names have one of these words
 """
 
@@ -119,7 +119,7 @@ def documents(_: str) -> None:
 
     errors = (ROOT / "docs/errors.md").read_text()
     exported = (ROOT / "bindings-python/python/quorlock/__init__.py").read_text().split("__all__ = [")[1].split("]")[0]
-    for name in set(re.findall(r"`(\w+Error)`", errors)) - {"CancelledError", "AbortError"}:
+    for name in set(re.findall(r"`(\w+Error)`", errors)) - {"CancelledError", "AbortError", "SuppressedError"}:
         assert f'"{name}"' in exported, name
     for name in set(re.findall(r"`(QUORLOCK_\w+)`", errors)):
         assert name in header, name
@@ -202,6 +202,14 @@ def search_terms(_: str) -> None:
             assert found == [expected], f"{term!r} should be in a heading of {expected} only, and is in {found}"
 
 
+def length(_: str) -> None:
+    """Prints the size of the manual. A page that outgrows its limit has facts that belong elsewhere: see CONTRIBUTING.md."""
+    words = {path.name: len(text.split()) for path, text in pages.PAGES.items()}
+    longest = max(words, key=words.__getitem__)
+    print(f"{sum(words.values())} words on {len(words)} pages; the longest is {longest} with {words[longest]}")
+    assert words[longest] <= 1800, longest
+
+
 def picture(_: str) -> None:
     """The pictures of the manual are what demo/timeline.py draws of the race that is recorded beside them."""
     for part, name in (("run", "timeline.svg"), ("freeze", "late-write.svg")):
@@ -209,7 +217,7 @@ def picture(_: str) -> None:
         assert subprocess.check_output(command, cwd=ROOT, text=True) == (ROOT / "docs" / name).read_text(), name
 
 
-TEXT_CHECKS: dict[Callable[[str], None], list[str]] = dict.fromkeys([documents, links, search_terms, picture], [""])
+TEXT_CHECKS: dict[Callable[[str], None], list[str]] = dict.fromkeys([documents, links, search_terms, length, picture], [""])
 MANUAL_CHECKS = {readme: LANGUAGES, readme_as_printed: [""], first_lines_on_stores: [""], readme_rights: [""], **TEXT_CHECKS}
 
 if __name__ == "__main__":
