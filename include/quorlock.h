@@ -1374,6 +1374,8 @@ quorlock_status quorlock_client_adopt(const struct quorlock_client *client,
  * as lost, and are no longer renewed. Their work may still be running, so this frees no lock. Each stays taken until its lease
  * is released or freed, the process exits, or its TTL expires. Handles stay valid until they are freed, and the completion
  * queue keeps working.
+ *
+ * A lease does not keep the process alive, unless main ends with pthread_exit. Call exit instead.
  */
 quorlock_status quorlock_client_close(const struct quorlock_client *client,
                                       uint32_t drain_ms);
@@ -2197,6 +2199,7 @@ uint32_t quorlock_transaction_attempts(const struct quorlock_transaction *transa
 
 /**
  * Frees the transaction. An unfinished attempt is aborted without running its queued commands.
+ * After a cancelled read, the transaction keeps its turn on its keys until you free it.
  */
 void quorlock_transaction_free(struct quorlock_transaction *transaction);
 
@@ -2720,6 +2723,10 @@ size_t quorlock_client_prometheus(const struct quorlock_client *client,
  * installs later takes precedence. The signal ends the process within 0.5 s, and the locks become free 0.6 s after the signal.
  * The environment variable QUORLOCK_RELEASE_ON_SIGNAL=1 does the same. It has no effect on Windows.
  *
+ * The program keeps running for at most 0.3 s after the signal. During that time, sleep and poll may return early, and
+ * calls that would acquire a lock, complete a job or write a value never return. A second signal ends the process
+ * immediately. Forked children inherit the setting. The environment variable also accepts true, yes and on.
+ *
  * QUORLOCK_UNAVAILABLE: the system has no thread, descriptor or timer to spare. QUORLOCK_INVALID: one of quorlock's environment
  * variables has a bad value.
  */
@@ -2733,6 +2740,7 @@ quorlock_status quorlock_release_on_signal(void);
  *
  * It replaces the previous callback; NULL only removes it. When this returns, the previous one has received the queued events
  * and does not run any more. Do not call it from the log callback. A forked child has no callback until it sets its own.
+ * A child that is forked during the first call may get no log events.
  */
 quorlock_status quorlock_set_log(quorlock_log_fn callback,
                                  void *user);

@@ -197,6 +197,8 @@ pub unsafe extern "C" fn quorlock_client_adopt(
 /// as lost, and are no longer renewed. Their work may still be running, so this frees no lock. Each stays taken until its lease
 /// is released or freed, the process exits, or its TTL expires. Handles stay valid until they are freed, and the completion
 /// queue keeps working.
+///
+/// A lease does not keep the process alive, unless main ends with pthread_exit. Call exit instead.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {
     boundary(client, || {

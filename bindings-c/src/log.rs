@@ -31,6 +31,7 @@ pub type quorlock_log_fn = Option<unsafe extern "C" fn(user: *mut c_void, level:
 ///
 /// It replaces the previous callback; NULL only removes it. When this returns, the previous one has received the queued events
 /// and does not run any more. Do not call it from the log callback. A forked child has no callback until it sets its own.
+/// A child that is forked during the first call may get no log events.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_set_log(callback: quorlock_log_fn, user: *mut c_void) -> quorlock_status {
     status((), || {

@@ -200,6 +200,7 @@ pub extern "C" fn quorlock_transaction_attempts(transaction: Option<&quorlock_tr
 }
 
 /// Frees the transaction. An unfinished attempt is aborted without running its queued commands.
+/// After a cancelled read, the transaction keeps its turn on its keys until you free it.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_transaction_free(transaction: Option<Box<quorlock_transaction>>) {
     boundary((), || {

@@ -1,4 +1,7 @@
 //! The subcommands for operators: `status`, `watch` and `break`.
+//!
+//! `status` copies no job record if a member list shows another quorum. It replaces an older record only on a server
+//! that has restarted since the job ran, or is on the member list with the same database number.
 
 use crate::arguments::StatusArguments;
 use crate::exit::{self, Failure, Outcome, warn};

@@ -3,6 +3,8 @@
 //! Python and Node change it before any of our code runs. Python ignores two signals and may set `LC_CTYPE`. Node resets ignored signals,
 //! marks inherited descriptors close-on-exec and raises the limit on open files, so the shell lines at the top of `cli.js` record the
 //! original state in `QUORLOCK_LAUNCH_*` variables.
+//!
+//! Two changes remain: under Node a closed standard stream becomes `/dev/null`, and on macOS Python may set `LC_CTYPE`.
 #![allow(unsafe_code)]
 
 use crate::signals;

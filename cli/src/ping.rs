@@ -1,4 +1,8 @@
 //! `quorlock ping`: whether locks can be granted, or with `--unguarded`, whether the next server may be restarted.
+//!
+//! Plain `ping` does not store the member list if a server is older than the list but not on it, or if there is one URL
+//! more. `--unguarded` and other subcommands always store it. Neither `ping` nor `status` can tell a wrong URL from a
+//! restart if its server started after the list was written or up to 2 s before, or denies `INFO`.
 
 use crate::admin::print;
 use crate::arguments::PingArguments;

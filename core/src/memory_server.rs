@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Injects faults into the in-process test server that clients reach as `memory://NAME`.
 ///
 /// The server lives from its first use until the process exits, with or without this handle. A forked child has its
-/// own.
+/// own. In a script, `pcall(redis.call, …)` catches a table instead of a string.
 ///
 /// Every method fails with Unavailable if the system cannot create a thread or file descriptor.
 #[derive(Debug, Clone)]

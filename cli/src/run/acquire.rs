@@ -1,4 +1,7 @@
 //! Acquires and releases the lease of a job, as its flags say. The protocol is in the core's `job_lock.rs`.
+//!
+//! If one of the job's locks is lost while it waits for another, the job queues again, or exits with status 76 if
+//! `--wait` has expired.
 
 use super::variables::Variables;
 use crate::arguments::RunArguments;

@@ -65,6 +65,8 @@ impl Atomic {
     /// **Only the first key is guarded.** The token is neither checked nor recorded for the others, so every writer
     /// must pass the same key first.
     ///
+    /// The token is written before the script runs, so a full or read-only server is reported as not applied.
+    ///
     /// # Errors
     /// As for [`Atomic::fenced_set`], and:
     /// - [`Refused`](crate::ErrorKind::Refused), with the outcome [unknown](Outcome::Unknown): the script failed
@@ -77,6 +79,10 @@ impl Atomic {
     ///
     /// It takes one round trip once the server has cached the script, and never conflicts, so it suits a hot key. Pass at
     /// least one key, and every key that the script uses.
+    ///
+    /// A script that does not compile is Refused and not applied. A result with tables nested over 90 deep can close
+    /// the shared connection. While a cluster slot migrates, a script that empties a key and uses it again is Refused
+    /// with an unknown outcome.
     ///
     /// # Errors
     /// See [`Atomic`]. If the script has started, the outcome is [unknown](Outcome::Unknown), and its earlier writes remain.

@@ -84,7 +84,7 @@ pub(crate) fn unusable(cause: &str) -> Verdict {
 
 /// The verdict of the check `version` on a server that imitates a supported one, and is unsafe within this `limit`.
 pub(crate) fn look_alike(limit: &str) -> Verdict {
-    Err(format!("{limit}: see docs/reference/compatible-servers.md"))
+    Err(format!("{limit}: see docs/backends.md#compatible-servers"))
 }
 
 impl Finding {

@@ -26,7 +26,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The identity of a lock's holder or waiter.
 ///
 /// All fields except `label` come from its client's registration. They are `None` if the holder is another library, its
-/// client was closed or crashed over a day ago, or it had no permission to register.
+/// client was closed or crashed over a day ago, or it had no permission to register. On Redis Cluster and the backends
+/// other than Redis, the host and process ID may appear shortly after a client's first acquire.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Holder {
     /// The host name of its machine or container.

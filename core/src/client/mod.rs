@@ -135,6 +135,9 @@ impl Client {
     /// Leases that are still held after the drain are reported as lost, and are no longer renewed. Their work may still be running, so this
     /// frees no lock. Each stays taken until its lease is released or dropped, the process exits, or its TTL expires.
     ///
+    /// A job that is already storing its result is not lost: the client stays connected until that write succeeds or
+    /// the lease expires.
+    ///
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
     pub async fn close(&self, drain: Duration) -> Result<()> {

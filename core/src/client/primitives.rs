@@ -97,6 +97,8 @@ impl Client {
     ///
     /// The client must use the same servers and prefix as the exporting one. The remainder of `max_hold` counts from
     /// the adoption. While the servers are unavailable, it retries for 5 s or a third of the TTL, whichever is less.
+    /// If the retries end after a request has timed out, the outcome is unknown. A drain either refuses the call before
+    /// it sends anything, or waits for it.
     ///
     /// # Errors
     /// - [`Lost`](crate::ErrorKind::Lost): the lease expired or was already adopted, or the lock was taken away.
@@ -140,7 +142,8 @@ impl Client {
     /// Creates a multi-lock, which acquires all of `names` or none of them.
     ///
     /// Callers that list the names in different orders cannot deadlock each other. The [`Lease`] has one fencing token
-    /// for all the locks, and is lost as soon as any of them is lost.
+    /// for all the locks, and is lost as soon as any of them is lost. Until the last lock is granted, the earlier ones
+    /// are renewed, even if `renew` is off.
     ///
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `names` is empty, has over 1000 entries or names a lock twice, or a

@@ -150,6 +150,9 @@ impl Lock {
     /// The acquire fails with Lost if `lease` is lost, and with Invalid if it was released or belongs to another client. It fails
     /// immediately with Busy if `lease` has only part of what it asks for, such as the read side of a write lock.
     ///
+    /// An election or a job of the same name fails with Invalid, because it needs a lease of its own. [`Lease::extend`]
+    /// affects every level of nesting, and an export or a downgrade needs the only remaining level.
+    ///
     /// # Examples
     /// ```no_run
     /// # async fn demo(client: quorlock::Client) -> quorlock::Result<()> {
@@ -201,6 +204,9 @@ impl Lock {
     }
 
     /// Acquires the lock, waiting up to its `wait` timeout. Waiters are served in FIFO order.
+    ///
+    /// At exit, the lease belongs to the thread on which it was acquired, even if its task has moved. So does that of a
+    /// [`Lock::run`] whose closure began outside a task. Prefer `run` inside the task.
     ///
     /// # Errors
     /// - [`Busy`](ErrorKind::Busy): the lock was still held when `wait` expired.

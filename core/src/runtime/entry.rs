@@ -78,6 +78,10 @@ pub fn attach_runtime() -> bool {
 /// election's `lock_delay`. The environment variable `QUORLOCK_RELEASE_ON_SIGNAL=1` does the same at the first use of a client.
 /// It has no effect on Windows, or in process 1 of a container.
 ///
+/// The program keeps running for at most 0.3 s after the signal. During that time, `sleep` and `poll` may return early,
+/// and calls that would acquire a lock, complete a job or write a value never return. A second signal ends the process
+/// immediately. Forked children inherit the setting. The environment variable also accepts `true`, `yes` and `on`.
+///
 /// # Errors
 /// Unavailable: the system has no thread, descriptor or timer to spare. Invalid: one of quorlock's environment variables has a bad value.
 pub fn release_on_signal() -> Result<()> {

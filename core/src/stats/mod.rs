@@ -17,6 +17,9 @@ use std::time::Duration;
 /// `acquired + busy + unavailable + refused + cancelled` is the number of completed acquires, and equals `wait.count`.
 /// `released + abandoned + lost.total()` is the number of ended leases, and equals `hold.count`. The snapshot is not
 /// atomic, so concurrent calls and unanswered releases may make these sums differ slightly.
+///
+/// A job that cannot start counts as an `unavailable` or `refused` acquire. If it fails just after getting the lock, it
+/// also counts as `acquired`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Acquires in progress, including those that are waiting for another holder.

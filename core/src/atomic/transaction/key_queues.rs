@@ -1,7 +1,8 @@
 //! Makes the transactions of one client take turns on each key, in FIFO order, so that they do not make each other retry.
 //!
 //! Watching the keys is enough for correctness, so a transaction may stop waiting for its turn. It has to, because the turn's holder may be
-//! waiting for it, as when transactions are nested.
+//! waiting for it, as when transactions are nested. If the queue does not move for 1 s, the waiting transactions go
+//! ahead and retry on conflict.
 
 use crate::runtime::sync::Locked;
 use std::collections::HashMap;

@@ -1,4 +1,7 @@
 //! gRPC over one HTTP/2 connection to an etcd member, and what its errors mean.
+//!
+//! A reconnect adds writes to a slow cluster. So unless `server_timeout` is set, a slow member gets up to 6 s beyond a
+//! call's timeout, and the lock's next call and `close` wait for that too.
 
 use super::messages::{AuthenticateRequest, AuthenticateResponse};
 use crate::backend::database::{CALL_TIMEOUT, Database, DbResult, Driver, Node};

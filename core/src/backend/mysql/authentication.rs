@@ -1,4 +1,8 @@
 //! The authentication plugins of MySQL and MariaDB.
+//!
+//! Without verified TLS, an impostor gets the cleartext password from `caching_sha2_password` and `sha256_password`,
+//! over TLS or by sending its own RSA key. `mysql_clear_password` is refused unless TLS is required or the connection
+//! is a Unix socket. The other plugins send only a hash or a signature.
 
 use super::errors::MAYBE_UNKNOWN_USER;
 use super::rsa;

@@ -2,6 +2,7 @@
 //!
 //! A replica or a snapshot may have a lock but not its release. Nobody would renew or release that lock, so it would block its name until
 //! its TTL expires. A release affects only its own token, which is never used again, so it is safe to repeat.
+//! Each server's log keeps a release for one TTL, up to the last 8,192 (2,048 on a quorum of three).
 //!
 //! The log is also how a process knows that a token is its own and has ended. The client's ID does not show that: copies of a memory
 //! snapshot share it.

@@ -1,5 +1,7 @@
 //! Parses and validates the URLs of all backends into an [`Address`].
 //!
+//! Whitespace around a URL, quotes left over from an env file, and the case of the scheme are ignored.
+//!
 //! A URL may contain a password, and a malformed one may have it anywhere. Error messages therefore never quote the URL.
 
 mod address;

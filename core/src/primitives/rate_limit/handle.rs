@@ -92,8 +92,9 @@ impl RateLimit {
     /// Combines two limits, whose tokens are then taken atomically: all or none. Each token of this limit costs `each`
     /// tokens of `other`.
     ///
-    /// A combined limit does not use batches. Its [`RateLimit::acquire`] makes no reservation, because a caller waiting
-    /// for one limit would block others from the remaining ones.
+    /// A combined limit does not use batches. Its [`RateLimit::acquire`] makes no reservation at first, because a
+    /// caller waiting for one limit would block others from the remaining ones. If other callers take its tokens three
+    /// times, it reserves them. That holds up another limit's callers for about twice their wait, plus 0.1 s.
     ///
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `other` belongs to another client or is already included, `each`

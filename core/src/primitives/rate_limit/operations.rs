@@ -81,7 +81,7 @@ impl RateLimit {
     /// With a strict limit, waiters keep their reserved times, and only tokens that this handle took are returned. The
     /// call does nothing if the handle has kept any token for over a period, because those may be the ones being
     /// returned. So create a handle for each request that may return tokens. A handle that has taken none stands for
-    /// the whole client.
+    /// the whole client, which tracks its first 1024 strict limits for that purpose.
     ///
     /// # Errors
     /// As for [`RateLimit::take`]. Unavailable is also returned if no majority of the servers confirmed it.

@@ -21,7 +21,8 @@ impl RateLimit {
     /// Waits until `n` tokens are available, and takes them. A client serves its callers in FIFO order.
     ///
     /// Only the first few of them reserve tokens on the servers, where clients take turns. The call retries through
-    /// outages.
+    /// outages, and fails with Closed when a drain ends. For a strict limit, the estimate of the wait can be up to one
+    /// period too short.
     ///
     /// # Errors
     /// As for [`RateLimit::take`], except:
@@ -33,6 +34,8 @@ impl RateLimit {
     /// # Cancel safety
     /// Dropping the future leaves the queue, and returns any reservation in the background. After several reservations
     /// were cancelled, later calls take their places. No wait ends later than its reserved time.
+    /// Reserved tokens stay used if a server does not answer, or if a signal ends the process under
+    /// [`release_on_signal`](crate::release_on_signal).
     pub async fn acquire(&self, n: u64, wait: impl Into<Wait>) -> Result<Decision> {
         self.check_capacity(n)?;
         let wait = wait.into();

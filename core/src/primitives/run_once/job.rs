@@ -33,6 +33,7 @@ pub struct RunOnceOptions {
     /// How long nobody may run the job after a failure or crash. Default: no delay.
     pub retry_after: Option<Duration>,
     /// The minimum time for which the job counts as running, to tolerate clock skew between schedulers. Default: none.
+    /// It also applies to a run that completes after its lease was lost, if the servers still have its lock.
     pub at_least_for: Option<Duration>,
 }
 
@@ -72,7 +73,8 @@ impl RunOnce {
     /// Limits how often the job may start without completing, whether it fails or crashes its worker. Default: no
     /// limit.
     ///
-    /// Once the limit is reached, nobody runs the job for `keep`, or until [`RunOnce::forget`] is called.
+    /// Once the limit is reached, nobody runs the job for `retry_after` plus `keep` and up to 1.5 TTLs longer, or until
+    /// [`RunOnce::forget`] is called. A call that is cancelled just as it gets the lock may count as a failed attempt.
     ///
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `max_attempts` or `keep` is zero.

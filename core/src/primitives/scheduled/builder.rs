@@ -68,12 +68,16 @@ impl ScheduledJobBuilder {
     }
 
     /// Limits how many times one tick may start, on all machines together. Defaults to no limit.
+    ///
+    /// Attempts are counted for the 32 latest ticks, and older ones count as used up.
     pub fn max_attempts(mut self, max_attempts: impl Into<Option<u32>>) -> Self {
         self.policy.max_attempts = max_attempts.into();
         self
     }
 
     /// Sets how long after a failure or crash the same tick may start again. It does not delay other ticks. Defaults to no delay.
+    ///
+    /// After a crash, the delay counts from when the next caller gets the lock.
     pub fn retry_after(mut self, delay: impl Into<Option<Duration>>) -> Self {
         self.policy.retry_after = delay.into().unwrap_or_default();
         self

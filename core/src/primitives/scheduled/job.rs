@@ -64,6 +64,9 @@ impl ScheduledJob {
     /// The run holds the job's lock and is recorded like any other, but never lowers the last successful tick. It ignores `max_attempts`
     /// and `retry_after`, and waits for any running tick, so its only skip is [`Busy`](crate::SkipReason::Busy). Do not call it from a
     /// scheduler, because every machine would run the tick.
+    ///
+    /// A failure does not undo a success, and the stored schedule stays. If the record does not go back far enough, the
+    /// run's last tick is the schedule's previous one, or `None` without a schedule.
     #[must_use]
     pub fn again(&self) -> ScheduledJob {
         ScheduledJob { policy: Policy::repeat(), ..self.clone() }

@@ -43,7 +43,7 @@ impl JobRecord {
     }
 }
 
-/// One run of a [scheduled job](crate::ScheduledJob).
+/// One run of a [scheduled job](crate::ScheduledJob). It has no error message, which could contain secrets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RunRecord {
