@@ -48,11 +48,11 @@ export interface ClientOptions {
    * 24 h. Only Redis uses it. Default: 1 h, or `maxTtl` if that is longer.
    */
   keepFence?: number | null | undefined
-  /** The CA or server certificates to trust for TLS, as a path or PEM content. Default: the system's CAs. */
+  /** The CA or server certificates to trust for TLS, as a path, or PEM content in a string or Buffer. Default: the system's CAs. */
   caFile?: string | Uint8Array | null | undefined
-  /** The client certificate, as a path or PEM content. It may include the key. */
+  /** The client certificate, as a path, or PEM content in a string or Buffer. It may include the key. */
   clientCert?: string | Uint8Array | null | undefined
-  /** The client certificate's private key, as a path or PEM content. */
+  /** The client certificate's private key, as a path, or PEM content in a string or Buffer. */
   clientKey?: string | Uint8Array | null | undefined
   /**
    * Whether to verify the server's TLS certificate. False lets anybody on the network path impersonate the server, and logs a
@@ -169,6 +169,9 @@ export class Client implements AsyncDisposable {
    * Creates a client with the connection settings of an ioredis or node-redis client: its address, database, credentials and TLS options.
    *
    * The new client opens its own connections, so you can close either one first.
+   *
+   * With `password`, `passwordFile` or `credentials`, the client's `username` is still copied. TLS must be on for both sentinels and servers, or for
+   * neither.
    * @param redis A plain, cluster or sentinel client, or several plain clients for a quorum.
    * @param options They take precedence over the copied settings. If `redis` has a `keyPrefix`, you must set `prefix`.
    * @throws {QuorlockError} QUORLOCK_INVALID if `redis` is a mock, or has a setting that quorlock cannot apply. The message names it.
@@ -378,6 +381,8 @@ export class Client implements AsyncDisposable {
    * Waiting and new acquires reject with QUORLOCK_CLOSED, unless they pass a held lease as `within`. Holders have up to `drain` to
    * release their leases. Leases that are still held after that are reported as lost, and are no longer renewed. Their work
    * may still be running, so this frees no lock. Each stays taken until it is released, the process exits or its TTL expires.
+   *
+   * On Windows, the exit releases nothing if an `exit` listener or an `uncaughtException` handler throws.
    */
   close(options?: CloseOptions): Promise<void>
 
@@ -759,6 +764,8 @@ export interface JsonRunOnceOptions extends RunOnceOptions {
    *
    * If a result cannot be stored, the job still counts as done, and every caller gets QUORLOCK_INVALID with a `result` property.
    * That applies to a bigint, NaN, Map, Set, bytes, a cycle, and anything over 64 KiB.
+   *
+   * A caller with the codec reads bytes from a worker without it as a string, and gets an error if that worker returned nothing.
    */
   codec: 'json'
 }
@@ -1421,6 +1428,10 @@ export interface QuorlockEvent {
  *
  * A signal for which the program has a listener, now or later, is left alone. The locks become free 0.6 s after the signal. The
  * environment variable `QUORLOCK_RELEASE_ON_SIGNAL=1` does the same. It has no effect on Windows.
+ *
+ * The program keeps running for at most 0.3 s after the signal. During that time, calls that would acquire a lock, complete a job or write a value
+ * never settle. A second signal ends the process immediately. The environment variable also accepts `true`, `yes` and `on`. None of this has any
+ * effect unless the main thread has loaded quorlock.
  *
  * Throws QUORLOCK_UNAVAILABLE if the system has no thread, descriptor or timer to spare, and QUORLOCK_INVALID if one of quorlock's
  * environment variables has a bad value.

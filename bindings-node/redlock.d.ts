@@ -129,7 +129,13 @@ declare class Redlock4 extends Redlock4Calls {
   quit(callback?: Callback<unknown[]>): Promise<unknown[]>
 }
 
-/** A drop-in replacement for redlock 5 that uses the same keys. A failed call emits `error` for each server that voted against it. */
+/**
+ * A drop-in replacement for redlock 5 that uses the same keys. A failed call emits `error` for each server that voted against it.
+ *
+ * Calls stop retrying when the ioredis client gives up or is closed, which cannot be noticed with a `lazyConnect` client that has not connected. An
+ * extension retries error replies such as `OOM` for 30 s or its timeout. That limit does not apply to a release, to a wait without a timeout, or
+ * while the other servers can form a majority.
+ */
 declare class Redlock extends Redlock4Calls {
   constructor(clients: Iterable<Client>, settings?: Partial<Settings>, scripts?: Scripts)
   readonly clients: Set<Client>

@@ -43,7 +43,7 @@ export interface FencedUpdate {
  *
  * This function does not begin or end a transaction. Commit before you release the lock. With better-sqlite3, use BEGIN IMMEDIATE
  * and COMMIT, because `db.transaction()` does not wait for a promise. If `where` can match several rows, use a transaction on one
- * connection, and roll back if the call rejects.
+ * connection, and roll back if the call rejects. For one row, `db` may be a pool.
  *
  * If the row changed after the transaction's first read, the database may report a serialization failure. That is error 40001 in
  * PostgreSQL at REPEATABLE READ or above, and 1020 in MariaDB with `innodb_snapshot_isolation` (the default since 11.6). Roll
@@ -131,6 +131,9 @@ export interface ParameterizedSqlExecutor extends Pick<SqlExecutor, 'dialect'> {
  * It commits when `body` resolves, and rolls back when it rejects. Do all your reads and writes on the connection that `body` receives,
  * and do not commit or roll back there. `body` runs at most once. Writers that do not use a fenced transaction are not stopped.
  * That connection is a proxy. It refuses BEGIN, COMMIT and ROLLBACK, and any statement after `body` has settled, with QUORLOCK_INVALID.
+ *
+ * After a COMMIT or ROLLBACK inside `body`, statements that pg has already queued, or that SQLite has already prepared, commit unfenced. A database
+ * error that `body` catches fails the transaction if it has aborted it.
  *
  * Any error of the transaction, also yours or the driver's, gets a `transactionOutcome`: `'rolled back'` or `'unknown'`. A later
  * QUORLOCK_LOST of the lease has one too, which may be `'committed'`.

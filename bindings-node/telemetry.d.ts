@@ -13,7 +13,12 @@ export interface InstrumentOptions {
   tracerProvider?: TracerProvider | null | undefined
 }
 
-/** Starts recording an OpenTelemetry span and metrics for each acquire and lease in this thread. A second call replaces the first. */
+/**
+ * Starts recording an OpenTelemetry span and metrics for each acquire and lease in this thread. A second call replaces the first.
+ *
+ * Counters keep the counts of closed clients. If the `names` function fails, that is logged and the metric has no `lock` attribute. Rate limit
+ * metrics never have one. A drop-in's acquire counts as a hold of zero length, and a skipped tick as `done`, `busy` or `refused`.
+ */
 export function instrument(options?: InstrumentOptions): void
 
 /** Stops recording spans and metrics. */

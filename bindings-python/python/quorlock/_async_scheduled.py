@@ -38,7 +38,8 @@ class AsyncScheduledJob(BaseScheduledJob):
         cancels `body`, and the tick may then run again elsewhere.
 
         An exception from `body` or a cancellation propagates, and is recorded as a failure by its class name. `sys.exit` is
-        a failure too, whatever its status.
+        a failure too, whatever its status. If the servers are unreachable, the exception propagates only when the lease has expired, or when you
+        cancel the call again.
 
         Args:
             body: An async function that takes the `JobRun`.

@@ -100,6 +100,7 @@ class BaseClient(ProcessBound):
 
     Args:
         urls: The backend's URL, or several Redis URLs for a quorum (Redlock).
+            A URL may be a string, or an object of urllib.parse, pydantic, yarl or httpx.
         ttl: The default TTL: how long the backend keeps a lock that is not renewed, in seconds. Defaults to 30.
         wait: The default timeout for acquiring, in seconds. 0 makes one attempt. Defaults to None, which waits
             indefinitely.
@@ -121,6 +122,7 @@ class BaseClient(ProcessBound):
         confirm_replicas: How many replicas must confirm a grant or an update. 0 waits for none. Defaults to those that
             the primary has, without one that is lost. Not available on a quorum.
         ca_file: The certificates to trust for TLS instead of the system's, as a path or PEM content.
+            Here and in the next two options, PEM content may be a string or bytes.
         client_cert: The client certificate, as a path or PEM content. It may include the key.
         client_key: The client certificate's private key, as a path or PEM content.
         tls_verify: Whether to verify the server's TLS certificate. By default, certificates are verified, except on
@@ -203,6 +205,10 @@ class BaseClient(ProcessBound):
 
         It copies the address, database, credentials or credential provider, and TLS settings. The new client opens its
         own connections, so you can close either one first.
+
+        With `password`, `password_file` or `credentials`, the client's `username` is still copied. If the client has
+        CAs, only those are trusted, and turning off only its host name check has no effect. TLS must be on for both
+        sentinels and servers, or for neither, and sentinels cannot have their own credential provider.
 
         Args:
             redis: A blocking or asyncio `Redis`, `RedisCluster` or `Sentinel.master_for` client, or a list of `Redis`

@@ -56,6 +56,8 @@ def current_lease() -> "EitherLease":
     the result, so the function never writes with the token of another lock. Use `with … as lease` there.
 
     Child tasks and `asyncio.to_thread` calls inherit the current lease. New threads do not, even on free-threaded Python.
+    There, a new thread's own `asyncio.to_thread` and `copy_context().run` calls do see its creator's lease, until that
+    block ends.
     In a forked child, a block of its own takes precedence over the function under which it was forked.
 
     Raises:

@@ -155,10 +155,23 @@ def fenced_transaction[Db](
     An exception that leaves the block, and a later LockLostError of the lease, have a `transaction_outcome`: `"committed"`,
     `"rolled back"` or `"unknown"`. The returned object has it as `outcome`.
 
+    If the transaction ends inside the block, the later statements are rolled back, except in these cases, where they commit unfenced. On PostgreSQL,
+    that is after `COMMIT` or `ROLLBACK` as SQL with asyncpg, psycopg2 (also under an ORM), peewee, or pg8000 in autocommit mode. On SQLite, it is in
+    `executescript`, or inside an outer `atomic`. On MySQL, it is inside peewee's outer `atomic`, or after PyMySQL's `ping(reconnect=True)` in
+    autocommit mode.
+
+    A PostgreSQL error that the block catches without a savepoint is raised at its end. `psycopg.Rollback` rolls back and propagates. A block that
+    Django has marked for rollback ends without an error. sqlite3 with `autocommit=False` is always in a transaction, which the block continues and
+    commits. A nested block is a subtransaction in PostgreSQL, so `pg_export_snapshot()` fails there. The outcome is `"unknown"` if a session with
+    `after_commit` listeners fails to commit.
+
     Args:
         db: A DB-API connection, Django's `connection`, a peewee database, a SQLAlchemy session or connection, or an async connection
             of psycopg or asyncpg. A connection must not be in a transaction. Inside `atomic` or a session's `begin`, the block is a
             savepoint. A transaction that a session has begun by itself ends with the block. A session's objects are read again.
+            Rows that the transaction has created, and whatever it has loaded or flushed after an earlier claim, do not make a session invalid. The
+            claim drops the `and_` filters and `with_expression` values of loaded objects. An AsyncSession with `expire_on_commit=False` needs
+            `expunge_all()` in each round of a loop that loads a collection.
         lease: The lease of a lock, write lock, multi-lock, election or run-once job.
         wait: Timeout in seconds for an earlier transaction to end. Defaults to the connection's lock timeout, or to 10 s if PostgreSQL
             has none.

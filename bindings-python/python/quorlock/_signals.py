@@ -13,6 +13,10 @@ def release_on_signal() -> None:
     ignores is left alone, and a later `signal.signal` takes precedence. The locks become free 0.6 s after the signal. The environment
     variable `QUORLOCK_RELEASE_ON_SIGNAL=1` does the same. It has no effect on Windows.
 
+    The program keeps running for at most 0.3 s after the signal. During that time, `sleep` and `poll` may return early, and calls that would acquire
+    a lock, complete a job or write a value never return. A second signal ends the process immediately. Forked children inherit the setting. The
+    environment variable also accepts `true`, `yes` and `on`.
+
     Raises:
         UnavailableError: The system has no thread, descriptor or timer to spare.
         InvalidArgumentError: One of quorlock's environment variables has a bad value.

@@ -39,7 +39,8 @@ class ScheduledJob(BaseScheduledJob):
         `body` if the lease is lost, and the tick may then run again elsewhere.
 
         An exception from `body` propagates, and is recorded as a failure by its class name. `sys.exit` is a failure
-        too, whatever its status.
+        too, whatever its status. If the servers are unreachable, the exception propagates only when the lease has
+        expired, or when you interrupt the call again.
 
         Args:
             body: A function that takes the `JobRun`.

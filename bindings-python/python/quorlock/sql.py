@@ -106,6 +106,9 @@ def transaction(connection: _Committing) -> Iterator[_Committing]:
     before this block. In that case, commit before you acquire the lock, or you may read data from before the previous
     holder's writes. In Django, use `transaction.atomic(durable=True)` instead.
 
+    PostgreSQL commits nothing after a failed statement, so the block then raises an error even if you caught the first
+    one.
+
     Args:
         connection: A DB-API connection, or a SQLAlchemy Session or Connection.
     """
@@ -195,7 +198,7 @@ def fenced_upsert(
     the new row collides with another row's unique value, the driver's error propagates and that row is unchanged.
 
     Args:
-        connection: A DB-API 2.0 connection.
+        connection: A DB-API 2.0 connection. With SQLAlchemy, pass `session.connection().connection`.
         table: The table, as `name` or `schema.name`.
         set: The columns to write, and their new values. With `where`, it must cover every required column.
         where: The row's primary key, or all columns of another unique key.

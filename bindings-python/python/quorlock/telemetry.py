@@ -31,6 +31,10 @@ def instrument(
 ) -> None:
     """Start recording a span and metrics for each acquire and each lease. A second call replaces the first.
 
+    Counters keep the counts of closed clients. If the `names` function fails, that is logged and the metric has no
+    `lock` attribute. Rate limit metrics never have one. A drop-in's acquire counts as a hold of zero length, and a
+    skipped tick as `done`, `busy` or `refused`.
+
     Args:
         names: Whether to add the lock's name to metrics as the attribute `lock`, or a function that derives the
             attribute from the name, such as `orders` from `orders/42`. Each value creates a time series. Defaults to

@@ -98,7 +98,13 @@ class _Ours:
 
 
 class Lock(_Ours, redis.lock.Lock):
-    """A drop-in replacement for `redis.lock.Lock`."""
+    """A drop-in replacement for `redis.lock.Lock`.
+
+    A failed release is retried in the background. With a custom `token`, it is retried only while you wait, and raises
+    `LockNotOwnedError` if this library has granted the lock again meanwhile. If the process dies during the extra round
+    trip of a custom `token` or of a missing or short `timeout`, the lock lasts 30 s at most. `extend` and `reacquire`
+    do not retry error replies such as `OOM`. With valkey-py, each error is an instance of both libraries' classes.
+    """
 
     def register_scripts(self) -> None:
         if not adapt(self):

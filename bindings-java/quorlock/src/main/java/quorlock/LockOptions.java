@@ -37,7 +37,12 @@ public abstract sealed class LockOptions<S> permits Lock, Election, RunOnce, Sch
         return with(new Values(ttl, options.waitTime, options.renew, options.maxHold, options.label));
     }
 
-    /** Sets the timeout for acquiring. Zero makes one attempt. Defaults to the client's setting, else no timeout. */
+    /**
+     * Sets the timeout for acquiring. Zero makes one attempt. Defaults to the client's setting, else no timeout.
+     *
+     * <p>A nonzero wait that is shorter than a round trip throws {@link UnavailableException}, so use {@link Lock#tryAcquire} if you do not
+     * want to wait.
+     */
     public final S waitTime(@Nullable Duration waitTime) {
         return with(new Values(options.ttl, waitTime, options.renew, options.maxHold, options.label));
     }

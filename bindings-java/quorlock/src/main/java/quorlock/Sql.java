@@ -23,7 +23,11 @@ import org.jspecify.annotations.Nullable;
 public final class Sql {
     private Sql() {}
 
-    /** Returns a fenced transaction that borrows a connection each time it runs. */
+    /**
+     * Returns a fenced transaction that borrows a connection each time it runs.
+     *
+     * <p>In PostgreSQL the work runs in a subtransaction, so {@code pg_export_snapshot()} fails there.
+     */
     public static FencedTransaction fencedTransaction(DataSource dataSource, Lease lease) {
         return new FencedTransaction(Database.of(dataSource), Errors.notNull("lease", lease));
     }
@@ -35,6 +39,9 @@ public final class Sql {
 
     /**
      * Fences the transaction that is open on {@code connection}. Call it before you read, and roll back if it fails.
+     *
+     * <p>Change the autocommit mode only with {@code setAutoCommit}: Connector/J misses a {@code SET autocommit = 1}, and the claim then
+     * fences nothing.
      *
      * @throws StaleFenceException if a newer holder has committed
      * @throws LockLostException if the lease was lost

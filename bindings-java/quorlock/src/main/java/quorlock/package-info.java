@@ -19,7 +19,8 @@
  * A method whose name ends in {@code Async} returns a {@link java.util.concurrent.CompletableFuture}, and reports every error through it.
  * The future completes on a pooled thread of the library, where a callback may block. If you cancel or complete the future first, as
  * {@code orTimeout} does, the call is cancelled and leaves nothing locked. Doing that to a derived stage also cancels a call that is still
- * waiting. A {@code get} that times out cancels nothing.
+ * waiting. A {@code get} that times out cancels nothing. After {@code orTimeout} has fired, callbacks run on the JDK's timer thread instead
+ * of a pooled one.
  *
  * <h2>Errors</h2>
  *

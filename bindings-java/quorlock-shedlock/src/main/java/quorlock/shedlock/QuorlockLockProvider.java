@@ -28,6 +28,9 @@ import quorlock.RunOnce;
  * </ul>
  *
  * <p>A task is not interrupted if its lease is lost. Pass {@link #fence} with its writes, and check {@link #lease} between its steps.
+ *
+ * <p>{@code lockAtMostFor} is the first TTL, so the limits of a TTL apply, and on ZooKeeper those of a session. {@code LockExtender}
+ * replaces both durations, counted from that call, and keeps the fencing token.
  */
 public final class QuorlockLockProvider implements ExtensibleLockProvider {
     private final Client client;
