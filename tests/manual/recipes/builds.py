@@ -7,13 +7,14 @@ import re
 import shlex
 import shutil
 import sqlite3
-import subprocess
 from pathlib import Path
 
 from bed import ROOT
-from ..pages import start_django_project, write_blocks
 from programs import eventually
 from quorlock.sql import create_fence_table
+
+from ..pages import blocks, write_blocks
+from ..web import start_django_project
 
 TTL = 3
 PROFILE = os.environ.get("PROFILE", "ci")
@@ -44,14 +45,13 @@ SETTINGS = [
 
 
 def build(recipe, folder, start):
-    path = f"docs/{recipe.page}.md"
-    text = subprocess.check_output(["git", "show", f"{recipe.commit}:{path}"], cwd=ROOT, text=True) if recipe.commit else (ROOT / path).read_text()
+    text = recipe.page()
     for old, new in [recipe.work, *recipe.changes]:
-        assert old in text, f"{path} does not contain {old!r}"
+        assert old in text, f"the page of {recipe.file} does not contain {old!r}"
         text = text.replace(old, new)
     for pattern, replacement in SETTINGS:
         text = re.sub(pattern, replacement, text)
-    if recipe.page == "frameworks/django":
+    if recipe.file.startswith("shop/"):
         start_django_project(start, folder)
     shutil.copytree(Path(__file__).with_name("work"), folder, dirs_exist_ok=True)
     write_blocks(text, folder, [])
@@ -79,7 +79,7 @@ def printed(beginning, *more, after=None):
 
     def build(text, folder, start):
         def find(beginning):
-            return shlex.split(re.search(rf"(?m)^{re.escape(beginning)}.*", "".join(re.findall(r"(?s)```sh\n(.*?)```", text)))[0])
+            return shlex.split(re.search(rf"(?m)^{re.escape(beginning)}.*", "".join(blocks("sh", text)))[0])
 
         if after:
             start(*find(after)).exits()
@@ -130,7 +130,7 @@ def java(main, *sources):
 def spring(*properties, cron="-"):
     def build(text, folder, start):
         # The page leaves out the imports. The Java tests have the same classes with them.
-        sources = re.findall(r"(?m)^// (\w+\.java)$", text)
+        sources = ["Application.java", "Stock.java", "Orders.java", "Reports.java"]
         for name in sources:
             imports = (ROOT / "bindings-java/adapter-tests/src/test/java/example" / name).read_text().partition("\n@")[0]
             (folder / name).write_text(imports + (folder / name).read_text())

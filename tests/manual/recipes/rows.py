@@ -1,8 +1,10 @@
 """The recipes of the manual: where each is printed, how it starts, and which line stands for its work."""
 
+import subprocess
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from ..pages import ROOT, page_of
 from .bank import deposit
 from .builds import TTL, c, cronjob, crontab, java, printed, rust, script, spring, spring_starter, with_accounts
 from .hosts import BullMQ, Celery, Chat, Command, Election, Loop, Server, Supervised
@@ -10,7 +12,8 @@ from .hosts import BullMQ, Celery, Chat, Command, Election, Loop, Server, Superv
 
 @dataclass(frozen=True)
 class Recipe:
-    page: str
+    file: str
+    """A file that the recipe's page prints. The build gets that whole page."""
     host: type[Loop]
     lock: str
     build: Callable
@@ -31,10 +34,17 @@ class Recipe:
     """Whether SIGINT must stop it as SIGTERM does. PM2 sends that to Node.js programs."""
     bank: bool = False
     """Whether it takes deposits to an account in PostgreSQL. A caller then also disconnects during a slow statement."""
-    main: str | None = None
-    """The file that starts the server, if the work is in another."""
-    commit: str | None = None
-    """Where to read the page, if not in the working tree."""
+    phrase: str = ""
+    """A part of the file, if another page prints one of the same name."""
+    main: bool = False
+    """Whether the file only starts the server, and the work is in another."""
+    revision: str | None = None
+    """The page as `COMMIT:PATH`, if it is not in the working tree."""
+
+    def page(self):
+        if self.revision:
+            return subprocess.check_output(["git", "show", self.revision], cwd=ROOT, text=True)
+        return page_of(self.file, self.phrase)
 
 
 def python_steps(lease):
@@ -47,47 +57,50 @@ def node_steps(lease):
 
 
 def fastapi(action, work):
-    return Recipe("frameworks/fastapi", Server, "orders/42", printed("uvicorn"), work, target=f"/orders/42/{action}", ready=("startup complete", 2))
+    return Recipe("api.py", Server, "orders/42", printed("uvicorn"), work, target=f"/orders/42/{action}", ready=("startup complete", 2))
 
 
-def node_server(page, build):
-    return Recipe(f"frameworks/{page}", Server, "orders/42", build, node_steps("lease"), target="/orders/42/pay", sigint=True)
+def node_server(file, build):
+    return Recipe(file, Server, "orders/42", build, node_steps("lease"), target="/orders/42/pay", sigint=True)
 
 
-def node_stream(main):
+def node_stream(file):
     work = ("for (const word of ['Hello', 'world'])", "for (const word = 'word'; await work.step(lease.fence); )")
-    return Recipe("frameworks/node-streams", Chat, "chats/42", script("node", main), work, target="/chats/42", waits=False, sigint=True, main=main)
+    return Recipe(file, Chat, "chats/42", script("node", file), work, target="/chats/42", waits=False, sigint=True, main=True)
 
 
-def node_scheduler(page, build):
-    return Recipe(f"frameworks/{page}", Loop, "report", build, node_steps("run.lease"), [NIGHTLY], ready=("started", 1), scheduled=True, sigint=True)
+def node_scheduler(file, build):
+    return Recipe(file, Loop, "report", build, node_steps("run.lease"), [NIGHTLY], ready=("started", 1), scheduled=True, sigint=True)
 
 
 def celery(lock, lease, change, **more):
     worker = printed("celery -A tasks worker", "--concurrency=2", "--without-mingle", "--without-gossip", "-l", "info")
-    return Recipe("frameworks/celery", Celery, lock, worker, python_steps(lease), [("wait=45", "wait=5"), change], ready=(" ready.", 1), **more)
+    return Recipe("tasks.py", Celery, lock, worker, python_steps(lease), [("wait=45", "wait=5"), change], ready=(" ready.", 1), **more)
 
 
-def cron(build):
-    return Recipe("frameworks/cron", Command, "backup", build, ("./backup.sh", "./work.sh"), [ONE_TICK], scheduled=True)
+def bullmq(work, **more):
+    return Recipe("worker.mjs", BullMQ, "accounts/42", printed("node"), work, phrase="bullmq", waits=False, retries=True, **more)
+
+
+def cron(file, build):
+    return Recipe(file, Command, "backup", build, ("./backup.sh", "./work.sh"), [ONE_TICK], scheduled=True)
 
 
 def spring_service(host, lock, build, work, *changes, **more):
     """The page's services make one write. For long work, its text says which check to put between the steps."""
-    return Recipe("reference/spring", host, lock, build, work, changes, ready=("Started Web", 1), **more)
+    return Recipe("Application.java", host, lock, build, work, changes, ready=("Started Web", 1), **more)
 
 
-def worker(page, build, work, **more):
-    return Recipe(page, Loop, "report", build, work, **more)
+def worker(file, build, work, **more):
+    return Recipe(file, Loop, "report", build, work, **more)
 
 
-def election(build, work, page="leader-election", **more):
-    return Recipe(page, Election, "scheduler", build, work, **more)
+def election(file, build, work, **more):
+    return Recipe(file, Election, "scheduler", build, work, **more)
 
 
 CURRENT = "quorlock.current_lease()"
 WRITE_ORDER = "store.write(key, locks.obtain(key).fence())"
-ELECTIONS = "reference/elections"
 NIGHTLY = ("0 3 * * *", "* * * * * *")
 ONE_TICK = ("0 3 * * *", "@yearly")  # Two commands rarely start within the same second.
 EVERY_FIVE_MINUTES = ("*/5 * * * *", "* * * * * *")
@@ -97,19 +110,19 @@ RECIPES = {
     "fastapi_def": fastapi("refund", python_steps(CURRENT)),
     "fastapi_stream": fastapi("export", ("for _ in range(3):", "while await work.async_step(lease.fence):")),
     "fastapi_sqlalchemy": Recipe(
-        "frameworks/fastapi", Server, "accounts/1", with_accounts(printed("uvicorn bank")),
+        "api.py", Server, "accounts/1", with_accounts(printed("uvicorn bank")),
         ("account.balance += amount", "while await work.async_step(lease.fence): account.balance += amount"),
         [('os.environ["DATABASE_URL"]', '"sqlite+aiosqlite:///bank.db"')], target="/accounts/1/deposit?amount=1", ready=("startup complete", 1),
     ),
     "django_view": Recipe(
-        "frameworks/django", Server, "orders/42", printed("gunicorn"), python_steps(CURRENT), target="/orders/42/pay", ready=("Booting worker", 2)
+        "shop/urls.py", Server, "orders/42", printed("gunicorn"), python_steps(CURRENT), target="/orders/42/pay", ready=("Booting worker", 2)
     ),
-    "express": node_server("express", printed("node")),
-    "nestjs": node_server("nestjs", printed("node main", after="tsc main")),
+    "express": node_server("server.mjs", printed("node")),
+    "nestjs": node_server("main.mts", printed("node main", after="tsc main")),
     "fastify_stream": node_stream("fastify.mjs"),
     "hono_stream": node_stream("hono.mjs"),
     "axum": Recipe(
-        "frameworks/axum", Server, "accounts/1", rust("main.rs"),
+        "main.rs", Server, "accounts/1", rust("main.rs"),
         ("let balance = balance.checked_add", "while work::step(lease.fence()).await {} let balance = balance.checked_add"),
         target=deposit(1), bank=True,
     ),
@@ -119,7 +132,7 @@ RECIPES = {
         target="/reserve",
     ),
     "spring_with_lock": Recipe(
-        "frameworks/spring", Server, "import", spring_starter,
+        "Imports.java", Server, "import", spring_starter,
         ('store.write("import", CurrentLease.get().fence());', 'while (store.write("import", CurrentLease.get().fence())) {}'),
         target="/import", ready=("Started Starter", 1),
     ),
@@ -131,52 +144,53 @@ RECIPES = {
     "celery_run_once": celery("charge/42", CURRENT, ("keep=24 * 3600", "keep=0.1"), target=("tasks.charge", [42]), retries=True),
     "celery_periodic": celery("sync", "run.lease", EVERY_FIVE_MINUTES, target=("tasks.sync", []), scheduled=True),
     "celery_beat": Recipe(
-        "frameworks/celery", Supervised, "beat", printed("quorlock run beat", "--schedule=beat-$PORT"),
+        "tasks.py", Supervised, "beat", printed("quorlock run beat", "--schedule=beat-$PORT"),
         ('headers.setdefault("sent_at", time.time())', 'work.step(os.environ["QUORLOCK_FENCE"])'),
         [('crontab(minute="*/5")', "0.05")],
     ),
-    "bullmq": Recipe("frameworks/bullmq", BullMQ, "accounts/42", printed("node"), node_steps("lease"), waits=False, retries=True, sigint=True),
-    "bullmq_signal": Recipe(
-        "frameworks/bullmq", BullMQ, "accounts/42", printed("node"), (" lease.ensureHeld()", " while (await work.step(lease.fence, lease.signal));"),
-        waits=False, retries=True,
-    ),
+    "bullmq": bullmq(node_steps("lease"), sigint=True),
+    "bullmq_signal": bullmq((" lease.ensureHeld()", " while (await work.step(lease.fence, lease.signal));")),
     "apscheduler": Recipe(
-        "frameworks/apscheduler", Loop, "report", printed("python"), python_steps("run.lease"),
+        "schedule.py", Loop, "report", printed("python"), python_steps("run.lease"),
         [('minute="*/5"', 'second="*"'), EVERY_FIVE_MINUTES], ready=("started", 1), scheduled=True,
     ),
-    "node_cron": node_scheduler("node-cron", printed("node")),
-    "nestjs_cron": node_scheduler("nestjs", printed("node schedule", after="tsc schedule")),
+    "node_cron": node_scheduler("schedule.mjs", printed("node")),
+    "nestjs_cron": node_scheduler("schedule.mts", printed("node schedule", after="tsc schedule")),
     "spring_shedlock": spring_service(
         Loop, "report", spring("--spring.main.web-application-type=none", cron="* * * * * *"),
         ('store.write("report", locks.fence("report"));', 'while (store.write("report", locks.fence("report"))) locks.lease("report").ensureHeld();'),
         ('"10m"', f'"{TTL}s"'), ('"5m"', '"0s"'), waits=False,
     ),
     "django_command": Recipe(
-        "frameworks/django", Command, "send_invoices", printed("python manage.py send_invoices"), python_steps("quorlock.current_run().lease"),
-        [ONE_TICK], scheduled=True,
+        "shop/management/commands/send_invoices.py", Command, "send_invoices", printed("python manage.py send_invoices"),
+        python_steps("quorlock.current_run().lease"), [ONE_TICK], scheduled=True,
     ),
-    "crontab": cron(crontab),
-    "kubernetes_cronjob": cron(cronjob),
-    "python_worker": worker("deployment", script("python", "worker.py"), python_steps("lease")),
+    "crontab": cron("crontab", crontab),
+    "kubernetes_cronjob": cron("cronjob.yaml", cronjob),
+    "python_worker": worker("worker.py", script("python", "worker.py"), python_steps("lease")),
     "asyncio_worker": worker(
-        "deployment", script("python", "async_worker.py"), ("await asyncio.sleep(0.01)", "while await work.async_step(lease.fence): pass")
+        "async_worker.py", script("python", "async_worker.py"), ("await asyncio.sleep(0.01)", "while await work.async_step(lease.fence): pass")
     ),
-    "node_worker": worker("deployment", script("node", "worker.mjs"), node_steps("lease"), sigint=True),
-    "c_worker": worker("c", c("daemon.c"), ('puts("report");', "while (step(quorlock_lease_fence(lease)) && quorlock_lease_held(lease)) {}")),
+    "node_worker": worker("worker.mjs", script("node", "worker.mjs"), node_steps("lease"), phrase="withLock('report'", sigint=True),
+    "c_worker": worker("daemon.c", c("daemon.c"), ('puts("report");', "while (step(quorlock_lease_fence(lease)) && quorlock_lease_held(lease)) {}")),
     "java_worker": worker(
-        "java", java("Worker", "Worker.java"), ("System.out.println(lease.fence());", "while (example.Work.step(lease.fence())) {}")
+        "Worker.java", java("Worker", "Worker.java"), ("System.out.println(lease.fence());", "while (example.Work.step(lease.fence())) {}")
     ),
-    "rust_worker": worker("rust", rust("worker.rs"), ('println!("fencing token {}", lease.fence())', "while work::step(lease.fence()).await {}")),
-    "python_election": election(script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)")),
-    "asyncio_election": election(script("python", "async_leader.py"), ("asyncio.sleep(0.1)", "work.uncancellable_step(term.fence)")),
-    "node_election": election(script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence)"), ELECTIONS, sigint=True),
+    "rust_worker": worker(
+        "worker.rs", rust("worker.rs"), ('println!("fencing token {}", lease.fence())', "while work::step(lease.fence()).await {}")
+    ),
+    "python_election": election("leader.py", script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)")),
+    "asyncio_election": election(
+        "async_leader.py", script("python", "async_leader.py"), ("asyncio.sleep(0.1)", "work.uncancellable_step(term.fence)")
+    ),
+    "node_election": election("leader.mjs", script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence)"), sigint=True),
     "node_election_signal": election(  # This throws what `fetch` does.
-        script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()"),
-        ELECTIONS,
+        "leader.mjs", script("node", "leader.mjs"),
+        ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()"),
     ),
-    "c_election": election(c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2),  # The work is its parameter.
+    "c_election": election("election.c", c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2),  # The work is its parameter.
     "rust_election": election(
-        rust("election_main.rs"), ('println!("fencing token {}", term.fence())', "while work::step(term.fence()).await {}"),
-        ELECTIONS, changes=[("from_secs(5)", "from_secs(1)")],
+        "election.rs", rust("election_main.rs"), ('println!("fencing token {}", term.fence())', "while work::step(term.fence()).await {}"),
+        changes=[("from_secs(5)", "from_secs(1)")],
     ),
 }

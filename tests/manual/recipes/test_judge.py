@@ -36,11 +36,28 @@ def export(number: int):
     return StreamingResponse(lines())
 """
 
+OLD_PAGES = {
+    "fastapi_stream": "frameworks/fastapi",
+    "express": "frameworks/express",
+    "nestjs": "frameworks/nestjs",
+    "celery_run_once": "frameworks/celery",
+    "bullmq": "frameworks/bullmq",
+    "apscheduler": "frameworks/apscheduler",
+    "node_cron": "frameworks/node-cron",
+    "django_command": "frameworks/django",
+    "python_worker": "deployment",
+    "node_worker": "deployment",
+    "c_worker": "c",
+    "java_worker": "java",
+    "asyncio_election": "leader-election",
+    "c_election": "leader-election",
+}
+"""Where the earlier release printed each recipe."""
+
 
 def old(name, work=None, *changes):
     recipe = RECIPES[name]
-    page = {"reference/elections": "leader-election"}.get(recipe.page, recipe.page)  # where that release printed it
-    return replace(recipe, commit="10eea2c9", page=page, work=work or recipe.work, changes=[*recipe.changes, *changes])
+    return replace(recipe, revision=f"10eea2c9:docs/{OLD_PAGES[name]}.md", work=work or recipe.work, changes=[*recipe.changes, *changes])
 
 
 def old_fastapi(endpoint):

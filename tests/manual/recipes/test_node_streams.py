@@ -9,20 +9,22 @@ import time
 from pathlib import Path
 
 import pytest
-from bed import ROOT
 from databases import free_port
-from ..pages import fetch, write_page
 from programs import eventually
+
+from ..pages import page_of, write_page
+from ..web import fetch
 
 pytestmark = pytest.mark.slow
 
 both_servers = pytest.mark.parametrize("main", ["fastify.mjs", "hono.mjs"])
 
+PAGE = page_of("chat.mjs")
 LOCK = "chats/42"
 WORK = "for (const word of ['Hello', 'world'])"
 DRIVEN = [(WORK, "for await (const word of model())"), ("// chat.mjs\n", "// chat.mjs\nimport { model } from './model.mjs'\n")]
 ENDLESS = (WORK, "for (const word = 'x'.repeat(65_536); ; await new Promise(setImmediate))")
-(SDK_CALL,) = re.findall(r"`(openai\..*?)`", (ROOT / "docs/frameworks/node-streams.md").read_text())
+(SDK_CALL,) = re.findall(r"`(openai\..*?)`", PAGE)
 WITH_SDK = [
     (WORK, f"for await (const {{ choices: [{{ delta: {{ content: word }} }}] }} of await {SDK_CALL})"),
     ("// chat.mjs\n", "// chat.mjs\nimport OpenAI from 'openai'\nconst openai = new OpenAI(), body = { messages: [{ content: 'a 1 0' }] }\n"),
@@ -59,7 +61,7 @@ def port():
 def serve(main, start, tmp_path, port, vendor):
     def serve(*changes):
         shutil.copy(Path(__file__).with_name("work") / "model.mjs", tmp_path)
-        write_page("frameworks/node-streams", tmp_path, port, changes)
+        write_page(PAGE, tmp_path, port, changes)
         server = start("node", main, **vendor.environment())
         eventually(lambda: socket.create_connection(("127.0.0.1", port)), server.__repr__).close()
         return server

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 from databases import free_port
-from ..pages import fetch, write_page
 from programs import eventually
 
+from ..pages import page_of, write_page
+from ..web import fetch
 from .builds import LIBRARIES
 from .vendor import REQUESTS, TOKENS, WINDOW
 
@@ -24,7 +25,7 @@ def url(bed):
 @pytest.fixture
 def workers(start, tmp_path, vendor):
     def workers(count, *changes):
-        write_page("frameworks/paid-apis", tmp_path, 0, changes)
+        write_page(page_of("llm.py"), tmp_path, 0, changes)
         shutil.copy(Path(__file__).with_name("work") / "callers.py", tmp_path)
         env = vendor.environment() | {"PYTHONPATH": str(LIBRARIES / "python"), "OPENAI_LOG": "info"}
         started = [start("python", "callers.py", SEED=str(seed), **env) for seed in range(count)]

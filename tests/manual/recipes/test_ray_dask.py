@@ -4,9 +4,9 @@ import json
 import textwrap
 
 import pytest
-from ..pages import write_page
 from programs import eventually
 
+from ..pages import page_of, write_page
 from .builds import LIBRARIES
 
 pytestmark = pytest.mark.slow
@@ -22,7 +22,7 @@ def python(start, tmp_path):
     """Runs a script beside the page's files: the page's job.py, unless there is other code."""
 
     def python(code=None, changes=()):
-        write_page("frameworks/ray-dask", tmp_path, 0, changes)
+        write_page(page_of("job.py"), tmp_path, 0, changes)
         if code:
             (tmp_path / "job.py").write_text(textwrap.dedent(code))
         return start("python", "job.py", PYTHONPATH=str(LIBRARIES / "python"))

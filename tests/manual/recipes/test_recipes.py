@@ -4,8 +4,8 @@ import re
 from dataclasses import replace
 
 import pytest
-from bed import ROOT
 
+from ..pages import PAGES, blocks, page_of
 from .builds import build, rust
 from .deployment import Deployment
 from .events import EVENTS, sigint
@@ -17,8 +17,8 @@ pytestmark = pytest.mark.slow
 SERVICE = re.compile(r"SIGTERM|SignalKind|ShutdownHook|\.listen\(|FastAPI\(|while True|while \(true\)|while \(?term\.held|election_campaign")
 """What gives a code block away as a server or a worker."""
 
-WITHOUT_A_SERVICE = ["test-runners", "ray-dask", "paid-apis"]
-"""The pages that print neither. integrations/test_frameworks.py, test_ray_dask.py and test_paid_apis.py run them."""
+WITHOUT_A_SERVICE = ["orders.test.js", "job.py", "llm.py"]
+"""A file of each page that prints neither. ../test_frameworks.py, test_ray_dask.py and test_paid_apis.py run them."""
 
 
 @pytest.mark.parametrize("name", RECIPES)
@@ -66,13 +66,15 @@ def test_the_test_on_the_axum_page_passes(tmp_path, start):
 
 
 def test_every_framework_page_has_a_row():
-    pages = {f"frameworks/{path.stem}" for path in (ROOT / "docs/frameworks").glob("*.md")}
-    assert pages - {recipe.page for recipe in RECIPES.values()} == {f"frameworks/{name}" for name in WITHOUT_A_SERVICE}
+    with_a_row, exempt = {recipe.page() for recipe in RECIPES.values()}, set(map(page_of, WITHOUT_A_SERVICE))
+    frameworks = {path.name: page for path, page in PAGES.items() if path.parent.name == "frameworks"}
+    assert frameworks
+    assert {name for name in frameworks if frameworks[name] not in with_a_row} == {name for name in frameworks if frameworks[name] in exempt}
 
 
 def test_every_server_and_worker_in_the_manual_has_a_row():
-    for path in (ROOT / "docs").rglob("*.md"):
-        rows = [recipe for recipe in RECIPES.values() if path == ROOT / f"docs/{recipe.page}.md"]
-        placeholders = [recipe.work[0] for recipe in rows] + [f"// {recipe.main}\n" for recipe in rows if recipe.main]
-        for block in filter(SERVICE.search, re.findall(r"(?ms)^```\w[^\n]*\n(.*?)^```$", path.read_text())):
+    for path, page in PAGES.items():
+        rows = [recipe for recipe in RECIPES.values() if recipe.page() == page]
+        placeholders = [recipe.work[0] for recipe in rows] + [f"// {recipe.file}\n" for recipe in rows if recipe.main]
+        for block in filter(SERVICE.search, blocks(r"\w.*", page)):
             assert any(placeholder in block for placeholder in placeholders), f"rows.py has no row for this block of {path.name}:\n{block}"
