@@ -23,6 +23,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 HOST, USER = "127.0.0.1", "admin"
 PASSWORD = secrets.token_hex(8)
@@ -51,6 +52,16 @@ def unprivileged() -> list[str]:
     return [*command, "--"]
 
 
+class Machine(NamedTuple):
+    """Where a server runs."""
+
+    host: str = HOST
+    prefix: tuple[str, ...] = ()
+    """The words that run a command there, as a user other than root."""
+
+
+LOCAL = Machine()
+
 _reserved: list[socket.socket] = []
 
 
@@ -67,16 +78,17 @@ def free_port() -> int:
 class Database:
     """How to install, start and ask one."""
 
-    def __init__(self, scheme: str, database: str, folder: Path) -> None:
+    def __init__(self, scheme: str, database: str, folder: Path, machine: Machine) -> None:
         self.scheme, self.database, self.folder = scheme, database, folder
+        self.host, self.prefix = machine.host, machine.prefix or unprivileged()
         self.port = free_port()
         self.options: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
 
     def where(self) -> dict[str, object]:
-        url = f"{self.scheme}://{USER}:{PASSWORD}@{HOST}:{self.port}/{self.database}"
+        url = f"{self.scheme}://{USER}:{PASSWORD}@{self.host}:{self.port}/{self.database}"
         login = {"user": USER, "password": PASSWORD, "database": self.database}
-        return {"host": HOST, "port": self.port, **login, "url": url}
+        return {"host": self.host, "port": self.port, **login, "url": url}
 
     def install(self) -> list[str]:
         """The command that fills the folder."""
@@ -91,7 +103,7 @@ class Database:
         raise NotImplementedError
 
     def run(self, command: list[str]) -> None:
-        done = subprocess.run([*unprivileged(), *command], cwd=self.folder, capture_output=True, text=True, check=False)
+        done = subprocess.run([*self.prefix, *command], cwd=self.folder, capture_output=True, text=True, check=False)
         if done.returncode:
             raise RuntimeError(f"{command[0]}: {done.stdout}{done.stderr}")
 
@@ -100,7 +112,7 @@ class Database:
         for _ in range(ATTEMPTS):
             with open(self.folder / "log", "wb") as log:
                 self.process = subprocess.Popen(
-                    [*unprivileged(), *self.serve(), *self.options], cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                    [*self.prefix, *self.serve(), *self.options], cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
                 )
             if self.answers():
                 return
@@ -131,8 +143,8 @@ class Database:
 
 
 class PostgreSQL(Database):
-    def __init__(self, folder: Path) -> None:
-        super().__init__("postgresql", "postgres", folder)
+    def __init__(self, folder: Path, machine: Machine = LOCAL) -> None:
+        super().__init__("postgresql", "postgres", folder, machine)
 
     def install(self) -> list[str]:
         (self.folder / "password").write_text(PASSWORD)
@@ -141,7 +153,7 @@ class PostgreSQL(Database):
 
     def serve(self) -> list[str]:
         settings = {
-            "listen_addresses": HOST,
+            "listen_addresses": self.host,
             "unix_socket_directories": "",
             "fsync": "off",
             "synchronous_commit": "off",
@@ -151,14 +163,14 @@ class PostgreSQL(Database):
         return [program("postgres"), "-D", "data", "-p", str(self.port), *options]
 
     def query(self) -> tuple[list[str], dict[str, str]]:
-        where = ["-h", HOST, "-p", str(self.port), "-U", USER, "-d", self.database]
+        where = ["-h", self.host, "-p", str(self.port), "-U", USER, "-d", self.database]
         environment = {"PGPASSWORD": PASSWORD, "PGCONNECT_TIMEOUT": "20"}
         return [program("psql"), "--no-psqlrc", "-w", *where, "-c", "SELECT 1"], environment
 
 
 class MariaDB(Database):
-    def __init__(self, folder: Path) -> None:
-        super().__init__("mysql", "quorlock", folder)
+    def __init__(self, folder: Path, machine: Machine = LOCAL) -> None:
+        super().__init__("mysql", "quorlock", folder, machine)
 
     def install(self) -> list[str]:
         (self.folder / "init.sql").write_text(
@@ -171,12 +183,12 @@ class MariaDB(Database):
 
     def serve(self) -> list[str]:
         files = [f"--datadir={self.folder}/data", f"--init-file={self.folder}/init.sql", "--pid-file=mariadb.pid"]
-        address = [f"--bind-address={HOST}", f"--port={self.port}", "--skip-name-resolve", "--socket=mariadb.sock"]
+        address = [f"--bind-address={self.host}", f"--port={self.port}", "--skip-name-resolve", "--socket=mariadb.sock"]
         quick = ["--innodb-flush-method=nosync", "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=32M"]
         return [program("mariadbd"), "--no-defaults", f"--tmpdir={self.folder}", *files, *address, *quick]
 
     def query(self) -> tuple[list[str], dict[str, str]]:
-        where = ["-h", HOST, "-P", str(self.port), "-u", USER, "--connect-timeout=20", self.database]
+        where = ["-h", self.host, "-P", str(self.port), "-u", USER, "--connect-timeout=20", self.database]
         return [program("mariadb"), "--no-defaults", *where, "-e", "SELECT 1"], {"MYSQL_PWD": PASSWORD}
 
 

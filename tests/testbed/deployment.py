@@ -5,7 +5,7 @@ import signal
 import time
 from pathlib import Path
 
-from databases import HOST
+from databases import LOCAL
 
 
 def until(condition, what, timeout=120):
@@ -33,6 +33,8 @@ class Deployment:
     """
 
     ports: list[int]
+    machines = ()
+    """One for each member, unless all are local."""
     MEMBERS: int
     HAS_LEADER = True
     FAILS_OVER = False
@@ -44,8 +46,12 @@ class Deployment:
     IS_REUSED = True
     """It is slow to start, and recovers completely from every event."""
 
+    def machine(self, member):
+        """A sentinel shares the machine of a server."""
+        return self.machines[member % self.MEMBERS] if self.machines else LOCAL
+
     def hosts(self, members):
-        return [f"{HOST}:{self.ports[member]}" for member in members]
+        return [f"{self.machine(member).host}:{self.ports[member]}" for member in members]
 
     def seeds(self):
         """Returns the members that the URL lists."""

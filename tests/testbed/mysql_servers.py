@@ -7,7 +7,7 @@ from pathlib import Path
 
 import databases
 import stores
-from databases import HOST, PASSWORD, USER
+from databases import LOCAL, PASSWORD, USER, Machine
 
 TARGET = Path(__file__).resolve().parents[2] / "target"
 SMALL = [
@@ -26,8 +26,8 @@ SMALL = [
 class Mysqld(databases.Database):
     PACKAGE: str
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__("mysql", "quorlock", folder)
+    def __init__(self, folder: Path, machine: Machine = LOCAL) -> None:
+        super().__init__("mysql", "quorlock", folder, machine)
 
     def mysqld(self) -> list[str]:
         program = TARGET / self.PACKAGE / "bin/mysqld"
@@ -44,7 +44,7 @@ class Mysqld(databases.Database):
         return [*self.mysqld(), "--initialize-insecure", f"--init-file={self.folder}/init.sql"]
 
     def serve(self) -> list[str]:
-        address = [f"--bind-address={HOST}", f"--port={self.port}", "--skip-name-resolve", f"--socket={self.folder}/mysql.sock"]
+        address = [f"--bind-address={self.host}", f"--port={self.port}", "--skip-name-resolve", f"--socket={self.folder}/mysql.sock"]
         return [*self.mysqld(), *address, "--mysqlx=OFF", "--pid-file=mysql.pid"]
 
     def query(self) -> tuple[list[str], dict[str, str]]:

@@ -6,12 +6,15 @@ network, and its processes end with it.
 
 import os
 import subprocess
+import tempfile
 import time
 from pathlib import Path
 
-from databases import program
+from databases import Machine, program
 
 ISOLATED = ["setpriv", "--pdeathsig=KILL", "unshare", "--map-root-user", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
+NOT_ROOT = ["unshare", "--map-user=65534", "--map-group=65534"]
+"""Databases refuse to run as root."""
 CUT_TABLE = 7
 """The routing table for the packets that cross the cut. One route in it drops them all, so the cut begins at one instant."""
 
@@ -25,12 +28,14 @@ def ip(*commands, on=()):
 
 
 class Machines:
-    """Machines have numbers. `folder` becomes a file system in memory, so that the host's disk has no effect."""
+    """Machines have numbers. `folder` becomes a file system in memory for all temporary files, so that the host's disk has no effect."""
 
     def __init__(self, folder):
         assert os.getpid() == 1, "this process is not isolated"
         self.folder, self.entries = folder, {}
         subprocess.run(["mount", "-t", "tmpfs", "none", folder], check=True)
+        # In a shared folder, the testbed would delete the files of servers whose processes are invisible from here.
+        os.environ["TMPDIR"] = tempfile.tempdir = str(folder)
         ip("link set lo up")
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
 
@@ -46,16 +51,11 @@ class Machines:
             ip("link set lo up", *interface, on=self.entries[machine])
         return self.entries[machine]
 
+    def for_server(self, machine):
+        return Machine(address(machine), (*self.on(machine), *NOT_ROOT))
+
     def log(self, machine):
         return (self.folder / f"{machine}.log").open("ab")
-
-    def start(self, machine, *command):
-        with self.log(machine) as log:
-            subprocess.Popen([*self.on(machine), *map(str, command)], cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def run(self, *command):
-        done = subprocess.run(list(map(str, command)), cwd=self.folder, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-        assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
 
     def cut(self, these, those):
         pairs = [pair for one in these for other in those for pair in ((one, other), (other, one))]
@@ -66,4 +66,5 @@ class Machines:
         ip(f"route flush table {CUT_TABLE}")
 
     def logs(self):
-        return "".join(f"== {log.name}\n{log.read_text(errors='replace')}" for log in sorted(self.folder.glob("*.log")))
+        logs = sorted(log for pattern in ("*.log", "*/*.log", "**/log") for log in self.folder.glob(pattern) if log.is_file())
+        return "".join(f"== {log.relative_to(self.folder)}\n{log.read_text(errors='replace')}" for log in logs)

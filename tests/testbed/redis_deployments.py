@@ -6,7 +6,7 @@ import re
 import quorlock
 import redis
 from bed import Bed
-from databases import HOST, PASSWORD
+from databases import PASSWORD
 from deployment import Deployment, matching_lines, until, write_password
 from manual import pages
 
@@ -14,14 +14,17 @@ FAILURE_TIMEOUT_MS = 3000
 """Sentinel's `down-after-milliseconds` and the cluster's `cluster-node-timeout`."""
 ACL = pages.find("^ACL SETUSER locks on >secret (.*)").split()
 CLUSTER_ACL = ["+cluster|slots", "+cluster|info", "+cluster|myid", "+cluster|nodes", "+asking"]
+PROMPT_SYNC = ["--repl-diskless-sync-delay", 0]
 
 
 class Redis(Deployment):
     MEMBERS, SWITCHES_OVER, IS_REUSED = 1, False, False
-    OPTIONS = ["--repl-diskless-sync-delay", 0, "--user", "app", "on", f">{PASSWORD}", *ACL, "+incrby"]
+    OPTIONS = [*PROMPT_SYNC, "--user", "app", "on", f">{PASSWORD}", *ACL, "+incrby"]
 
     def __init__(self):
         self.bed = Bed()
+        for machine in self.machines:
+            self.bed.ask("machine", machine.host, *machine.prefix)
         self.ports = [int(self.bed.ask("url", member).rpartition(":")[2]) for member in range(self.launch())]
 
     def launch(self):
@@ -31,8 +34,11 @@ class Redis(Deployment):
     def close(self):
         self.bed.close()
 
+    def connect(self, member, timeout=10):
+        return redis.Redis(self.machine(member).host, self.ports[member], socket_timeout=timeout, decode_responses=True)
+
     def command(self, member, *words):
-        with redis.Redis(HOST, self.ports[member], socket_timeout=10, decode_responses=True) as connection:
+        with self.connect(member) as connection:
             connection.response_callbacks.clear()
             return connection.execute_command(*words)
 
@@ -110,24 +116,25 @@ class Quorum(Redis):
 
 
 class Sentinel(Redis):
-    """Members 0 and 1 are the servers. The three sentinels follow them in `ports`."""
+    """The members are the servers. The three sentinels follow them in `ports`."""
 
     MEMBERS, FAILS_OVER, SWITCHES_OVER, REPLICATES_UPDATES = 2, True, True, True
 
     def launch(self):
-        self.ports = [int(url.rpartition(":")[2]) for url in self.bed.servers(2, *self.OPTIONS)]
-        self.follow(1, 0)
+        self.ports = [int(url.rpartition(":")[2]) for url in self.bed.servers(self.MEMBERS, *self.OPTIONS)]
+        for member in range(1, self.MEMBERS):
+            self.follow(member, 0)
         self.bed.ask("watch", 0, 3)
         for sentinel in self.seeds():
             self.bed.cmd(sentinel, "SENTINEL", "SET", "mymaster", "down-after-milliseconds", FAILURE_TIMEOUT_MS)
-        return 5
+        return self.MEMBERS + 3
 
     def follow(self, member, primary):
-        self.command(member, "REPLICAOF", HOST, self.ports[primary])
+        self.command(member, "REPLICAOF", self.machine(primary).host, self.ports[primary])
         self.await_replication(member)
 
     def seeds(self):
-        return [2, 3, 4]
+        return [self.MEMBERS + sentinel for sentinel in range(3)]
 
     def url(self, hosts):
         return f"redis+sentinel://app@{','.join(hosts)}/mymaster"
@@ -153,7 +160,7 @@ class Sentinel(Redis):
     def switch_over(self):
         def begins():
             with contextlib.suppress(redis.ResponseError):
-                return self.command(2, "SENTINEL", "FAILOVER", "mymaster")
+                return self.command(self.seeds()[0], "SENTINEL", "FAILOVER", "mymaster")
 
         old = self.leader()
         until(begins, "the sentinels know a healthy replica")

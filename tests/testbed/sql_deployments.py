@@ -5,7 +5,7 @@ import signal
 
 import mysql_servers
 import stores
-from databases import HOST, PASSWORD, USER, program
+from databases import PASSWORD, USER, program
 from deployment import Deployment, matching_lines, until
 
 COMPLAINT = r"(?i)warning|error|fatal|unexpected|could not|aborted"
@@ -53,6 +53,8 @@ class Pair(Deployment):
 
 class PostgreSQL(Pair):
     SHUTDOWN = signal.SIGINT
+    DURABLE = ["-c", "fsync=on", "-c", "synchronous_commit=on"]
+    OPTIONS = [*DURABLE, "-c", "wal_retrieve_retry_interval=500"]
 
     def __init__(self):
         super().__init__()
@@ -62,11 +64,11 @@ class PostgreSQL(Pair):
         standby.server.run([program("pg_basebackup"), "-D", "data", "--no-sync", "--checkpoint=fast", "-d", self.source(0)])
         self.start_standby(1)
 
-    def launch(self, _member):
-        return stores.PostgreSQL("-c", "fsync=on", "-c", "synchronous_commit=on", "-c", "wal_retrieve_retry_interval=500")
+    def launch(self, member):
+        return stores.PostgreSQL(*self.OPTIONS, machine=self.machine(member))
 
     def source(self, member):
-        return f"host={HOST} port={self.ports[member]} user={USER} password={PASSWORD}"
+        return f"host={self.machine(member).host} port={self.ports[member]} user={USER} password={PASSWORD}"
 
     def start_standby(self, member):
         standby = self.members[member]
@@ -112,7 +114,7 @@ class MariaDB(Pair):
         self.follow(1, self.position(0))
 
     def launch(self, member):
-        return self.KIND(*self.OPTIONS, f"--server-id={member + 1}", "--slave-exec-mode=IDEMPOTENT")
+        return self.KIND(*self.OPTIONS, f"--server-id={member + 1}", "--slave-exec-mode=IDEMPOTENT", machine=self.machine(member))
 
     def position(self, member):
         return self.members[member].sql(self.POSITION).split()[:2]
@@ -122,7 +124,8 @@ class MariaDB(Pair):
         self.members[member].sql(f"SET GLOBAL read_only = {is_read_only:d}")
 
     def follow(self, member, position):
-        self.members[member].sql(self.FOLLOW.format(HOST, self.ports[1 - member], USER, PASSWORD, *position) + "; START REPLICA")
+        source = self.members[1 - member].server
+        self.members[member].sql(self.FOLLOW.format(source.host, source.port, USER, PASSWORD, *position) + "; START REPLICA")
 
     def switch_over(self):
         """Follows the manual: the old primary becomes read-only, and the replica catches up before it is promoted."""
@@ -156,7 +159,7 @@ class MySQL84(MariaDB):
     )
 
     def launch(self, member):
-        return self.KIND(*self.OPTIONS, f"--server-id={member + 1}", "--replica-exec-mode=IDEMPOTENT")
+        return self.KIND(*self.OPTIONS, f"--server-id={member + 1}", "--replica-exec-mode=IDEMPOTENT", machine=self.machine(member))
 
 
 class MySQL9(MySQL84):

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 import databases
-from databases import HOST, PASSWORD, free_port
+from databases import HOST, LOCAL, PASSWORD, free_port
 from znodes import Znodes, digest, encode_acl
 
 PROGRAMS = Path(__file__).resolve().parents[2] / "target/programs/usr"
@@ -89,11 +89,11 @@ class Sql(Store):
     `sql` runs as the administrator.
     """
 
-    def __init__(self, *options):
+    def __init__(self, *options, machine=LOCAL):
         super().__init__()
-        if os.geteuid() == 0:
+        if os.geteuid() == 0 and not machine.prefix:
             shutil.chown(self.folder, "nobody")
-        self.server = self.KIND(self.folder)
+        self.server = self.KIND(self.folder, machine)
         self.server.options = [*self.OPTIONS, *options]
         self.server.run(self.server.install())
         self.start, self.port = self.server.start, self.server.port
@@ -104,7 +104,7 @@ class Sql(Store):
         self.url = self.url_of("app")
 
     def url_of(self, user, password=PASSWORD):
-        return f"{self.server.scheme}://{user}:{password}@{HOST}:{self.port}/shop"
+        return f"{self.server.scheme}://{user}:{password}@{self.server.host}:{self.port}/shop"
 
     def log(self):
         return (self.folder / "log").read_text(errors="replace")
@@ -250,10 +250,11 @@ class MySQL(Sql):
 class Etcd(Store):
     BIN = PROGRAMS / "bin"
 
-    def __init__(self, *options, members=1):
+    def __init__(self, *options, members=1, machines=()):
+        """Starts a member on each of `machines`, or else `members` local ones."""
         super().__init__()
-        self.options, self.members = options, {}
-        self.hosts, self.peers = ([f"{HOST}:{free_port()}" for _ in range(members)] for _ in range(2))
+        self.options, self.members, self.machines = options, {}, machines or [LOCAL] * members
+        self.hosts, self.peers = ([f"{machine.host}:{free_port()}" for machine in self.machines] for _ in range(2))
         self.port, self.url = int(self.hosts[0].split(":")[1]), f"etcd://{','.join(self.hosts)}"
         self.with_tls = f"{HOST}:{free_port()}" if "--client-cert-auth" in options else None
         self.start()
@@ -268,7 +269,7 @@ class Etcd(Store):
             if self.with_tls:
                 given += [f"--listen-client-urls=http://{self.hosts[n]},https://{self.with_tls}"]
             # Builds write to the same disk, which would make each fsync take seconds.
-            command = ["setpriv", "--pdeathsig=KILL", self.BIN / "etcd", *given, "--unsafe-no-fsync", *self.options]
+            command = [*self.machines[n].prefix, "setpriv", "--pdeathsig=KILL", self.BIN / "etcd", *given, "--unsafe-no-fsync", *self.options]
             with (self.folder / f"{n}.log").open("ab") as log:
                 self.members[n] = subprocess.Popen(command, stdout=log, stderr=log)
         for _ in range(12):
@@ -350,20 +351,25 @@ class ZooKeeper(Store):
     PROPERTIES = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dznode.container.checkIntervalMs=2000", "-Dreadonlymode.enabled=true"]
     CLASS_PATH = os.pathsep.join(f"/usr/share/java/{name}.jar" for name in ("zookeeper", "slf4j-simple", "netty-codec", "netty-resolver"))
 
-    def __init__(self, *options, members=1):
+    def __init__(self, *options, members=1, machines=()):
+        """Starts a member on each of `machines`, or else `members` local ones."""
         super().__init__()
-        self.members, self.hosts = {}, [f"{HOST}:{free_port()}" for _ in range(members)]
+        self.members, self.machines = {}, machines or [LOCAL] * members
+        self.hosts = [f"{machine.host}:{free_port()}" for machine in self.machines]
         self.port, self.url = int(self.hosts[0].split(":")[1]), self.url_of("app")
         # Builds write to the same disk, which would make each fsync take seconds.
         lines = ["tickTime=2000", "initLimit=10", "syncLimit=2", "forceSync=no", "preAllocSize=1024", "maxClientCnxns=0"]
         lines += ["admin.enableServer=false", "4lw.commands.whitelist=*", f"DigestAuthenticationProvider.superDigest={digest(*self.ADMIN)}"]
-        lines += [f"server.{n + 1}={HOST}:{free_port()}:{free_port()}" for n in range(members) if members > 1]
+        lines += [f"server.{n + 1}={machine.host}:{free_port()}:{free_port()}" for n, machine in enumerate(self.machines) if len(self.hosts) > 1]
         for n, host in enumerate(self.hosts):
             (data := self.folder / str(n)).mkdir()
             (data / "myid").write_text(str(n + 1))
-            own = [f"dataDir={data}", f"clientPortAddress={HOST}", f"clientPort={host.split(':')[1]}"]
+            own = [f"dataDir={data}", f"clientPortAddress={self.machines[n].host}", f"clientPort={host.split(':')[1]}"]
             (data / "zoo.cfg").write_text("\n".join([*lines, *own, *options, ""]))
         self.start()
+        self.create_chroot()
+
+    def create_chroot(self):
         with self.admin() as nodes:
             for path in ("/apps", self.CHROOT):
                 nodes.create(path, ["world:anyone:r"])
@@ -377,7 +383,7 @@ class ZooKeeper(Store):
         """Starts the members that do not run, and waits until all serve."""
         for n in set(range(len(self.hosts))) - set(self.members):
             main = ["org.apache.zookeeper.server.quorum.QuorumPeerMain", self.folder / f"{n}/zoo.cfg"]
-            command = ["setpriv", "--pdeathsig=KILL", *self.JAVA, *self.PROPERTIES, "-cp", self.CLASS_PATH, *main]
+            command = [*self.machines[n].prefix, "setpriv", "--pdeathsig=KILL", *self.JAVA, *self.PROPERTIES, "-cp", self.CLASS_PATH, *main]
             with (self.folder / f"{n}/log").open("ab") as log:
                 self.members[n] = subprocess.Popen(command, stdout=log, stderr=log)
         deadline = time.monotonic() + 120

@@ -92,9 +92,10 @@ class PartitionRun:
     def __init__(self, partition, kind, machines, history):
         self.partition, self.machines, self.history = partition, machines, history
         self.deployment = deployment = kind(machines, **partition.options)
-        succeeds(lambda: deployment.is_serving(deployment.MEMBERS), "the servers are up")
-        self.member = deployment.leader() if partition.cuts_leader else deployment.follower()
-        self.peers = [member for member in deployment.MEMBERS if member != self.member]
+        self.members = range(deployment.MEMBERS)
+        succeeds(lambda: deployment.is_serving(self.members), "the servers are up")
+        self.member = deployment.leader() if partition.cuts_leader else deployment.followers()[-1]
+        self.peers = [member for member in self.members if member != self.member]
         self.urls = {side: deployment.urls([self.member, *self.peers], self.peers[0] if side == "majority" else self.member) for side in SIDES}
         self.name, self.applications = deployment.lock_name, {side: self.start_application(side) for side in SIDES}
 
@@ -126,7 +127,7 @@ class PartitionRun:
         self.machines.heal()
         history.healed = time.monotonic()
         if has_outage:
-            self.await_service(deployment.MEMBERS)
+            self.await_service(self.members)
         self.wind_down()
 
     def await_service(self, members):
@@ -206,7 +207,8 @@ def main():
     event, backend, folder, result = sys.argv[1:]
     machines, history = Machines(Path(folder)), History()
     try:
-        PartitionRun(PARTITIONS[event], DEPLOYMENTS[backend], machines, history).perform()
+        run = PartitionRun(PARTITIONS[event], DEPLOYMENTS[backend], machines, history)
+        run.perform()
     finally:
         Path(result).write_text(json.dumps(vars(history), indent=0))
         Path(result).with_suffix(".log").write_text(machines.logs())

@@ -7,6 +7,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from datetime import UTC, datetime
 from pathlib import Path
@@ -68,10 +69,12 @@ def test_event(event, backend, request):
 
 
 @pytest.mark.parametrize("event, backend", [pytest.param(*cell, id=slug(*cell)) for cell in PARTITION_CELLS])
-def test_partition(event, backend, tmp_path, record_property):
+def test_partition(event, backend, stack, record_property):
     RECORDS.mkdir(exist_ok=True)
     file, expected = RECORDS / f"{slug(event, backend)}.json", read_table()[event, backend]
-    command = [*ISOLATED, sys.executable, "-B", Path(__file__).with_name("partition_run.py"), event, backend, tmp_path, file]
+    # The path of MySQL's socket would be too long in `tmp_path`.
+    folder = stack.enter_context(tempfile.TemporaryDirectory())
+    command = [*ISOLATED, sys.executable, "-B", Path(__file__).with_name("partition_run.py"), event, backend, folder, file]
     # Linux divides the processor among sessions, so another test's burst of work does not delay a single attempt.
     subprocess.run(command, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, start_new_session=True, check=True)
     history = History(**json.loads(file.read_text()))

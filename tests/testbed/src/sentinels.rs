@@ -14,7 +14,12 @@ impl Sentinels {
     /// Starts `count` sentinels with these extra arguments. A failover needs a majority of them, and starts when the
     /// primary has been silent for a second.
     pub fn watch(primary: &Server, count: usize, args: &[&str]) -> Sentinels {
-        let address = primary.address();
+        Sentinels::watch_beside(primary, &vec![primary; count], args)
+    }
+
+    /// Like [`Sentinels::watch`], with one sentinel on the machine of each of these servers.
+    pub fn watch_beside(primary: &Server, neighbors: &[&Server], args: &[&str]) -> Sentinels {
+        let (address, count) = (primary.address(), neighbors.len());
         let config = format!(
             "sentinel monitor {NAME} {} {} {}\nsentinel down-after-milliseconds {NAME} 1000\n\
              sentinel failover-timeout {NAME} 5000\n",
@@ -22,7 +27,7 @@ impl Sentinels {
             address.port(),
             count / 2 + 1
         );
-        let sentinels = Sentinels((0..count).map(|_| Server::sentinel(&config, args)).collect());
+        let sentinels = Sentinels(neighbors.iter().map(|server| server.sentinel(&config, args)).collect());
         if count > 1 {
             let set_hello_period = |ms| {
                 for sentinel in &sentinels.0 {

@@ -6,7 +6,7 @@ use crate::{Monitor, Port, Proxy, closed_address};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex, Once};
@@ -40,8 +40,17 @@ fn sweep() {
     }
 }
 
+/// Where a server runs. The default is the loopback interface of this machine.
+#[derive(Clone, Default)]
+struct Machine {
+    host: Option<IpAddr>,
+    /// The words that run a command there.
+    prefix: Vec<String>,
+}
+
 /// One redis-server on a port of its own. Stops, and removes its files, when dropped.
 pub struct Server {
+    machine: Machine,
     port: Port,
     _bus: Option<Port>,
     args: Vec<String>,
@@ -63,7 +72,12 @@ impl Server {
 
     /// Starts a server with these extra arguments.
     pub fn with_args(args: &[&str]) -> Server {
-        Server::launch(args, false, None)
+        Server::launch(Machine::default(), args, false, None)
+    }
+
+    /// Starts a server that listens on `host`. `prefix` must execute the rest of its command line there, as `nsenter` does.
+    pub fn on_machine(host: IpAddr, prefix: &[String], args: &[&str]) -> Server {
+        Server::launch(Machine { host: Some(host), prefix: prefix.to_vec() }, args, false, None)
     }
 
     /// Starts a replica, and waits until it receives this server's writes.
@@ -84,14 +98,14 @@ impl Server {
         self.cmd(&["REPLICAOF", "127.0.0.1", &closed_address().port().to_string()]);
     }
 
-    /// Starts a sentinel with this configuration.
-    pub(crate) fn sentinel(watches: &str, args: &[&str]) -> Server {
-        Server::launch(args, false, Some(watches))
+    /// Starts a sentinel with this configuration on the same machine.
+    pub(crate) fn sentinel(&self, watches: &str, args: &[&str]) -> Server {
+        Server::launch(self.machine.clone(), args, false, Some(watches))
     }
 
     /// Starts a server whose URL is a unix socket.
     pub fn on_unix_socket(args: &[&str]) -> Server {
-        Server::launch(args, true, None)
+        Server::launch(Machine::default(), args, true, None)
     }
 
     /// Starts `N` servers.
@@ -99,14 +113,14 @@ impl Server {
         std::array::from_fn(|_| Server::start())
     }
 
-    fn launch(args: &[&str], unix: bool, watches: Option<&str>) -> Server {
-        let server = Server::prepare(args, unix, watches);
+    fn launch(machine: Machine, args: &[&str], unix: bool, watches: Option<&str>) -> Server {
+        let server = Server::prepare(machine, args, unix, watches);
         server.start_with_data();
         server
     }
 
     /// Creates a server without starting it.
-    fn prepare(args: &[&str], unix: bool, watches: Option<&str>) -> Server {
+    fn prepare(machine: Machine, args: &[&str], unix: bool, watches: Option<&str>) -> Server {
         SWEPT.call_once(sweep);
         let (port, bus) = if args.contains(&"--cluster-enabled") {
             let (port, bus) = Port::reserve_with_bus();
@@ -116,6 +130,7 @@ impl Server {
         };
         let directory = std::env::temp_dir().join(format!("{DIRECTORY}{}-{}", std::process::id(), port.address.port()));
         Server {
+            machine,
             port,
             _bus: bus,
             args: args.iter().map(|&arg| arg.to_owned()).collect(),
@@ -130,7 +145,7 @@ impl Server {
 
     /// Creates a cluster node without starting it.
     pub(crate) fn node(args: &[&str]) -> Server {
-        Server::prepare(args, false, None)
+        Server::prepare(Machine::default(), args, false, None)
     }
 
     /// Starts an empty cluster node with this `nodes.conf`.
@@ -148,7 +163,7 @@ impl Server {
 
     /// The TCP address.
     pub fn address(&self) -> SocketAddr {
-        self.port.address
+        self.machine.host.map_or(self.port.address, |host| SocketAddr::new(host, self.port.address.port()))
     }
 
     /// Sends SIGSTOP. The kernel still accepts connections, but nothing is answered.
@@ -185,13 +200,18 @@ impl Server {
     /// Restarts it after a kill, with the data that it has saved.
     pub fn start_with_data(&self) {
         std::fs::create_dir_all(&self.directory).expect("make its directory");
-        let mut command = Command::new(PROGRAM);
+        let mut words = self.machine.prefix.iter().map(String::as_str).chain([PROGRAM]);
+        let mut command = Command::new(words.next().expect("there is a program"));
+        command.args(words);
         if let Some(watches) = &self.watches {
             let file = self.directory.join("sentinel.conf");
             std::fs::write(&file, watches).expect("write its configuration");
             command.arg(file).arg("--sentinel");
         }
-        command.args(["--bind", "127.0.0.1", "--port", &self.address().port().to_string()]);
+        command.args(["--bind", &self.address().ip().to_string(), "--port", &self.address().port().to_string()]);
+        if self.machine.host.is_some() {
+            command.args(["--protected-mode", "no"]);
+        }
         command.args(["--save", "", "--appendonly", "no"]);
         if !Server::is_redis_6() {
             command.args(["--enable-debug-command", "yes"]);

@@ -6,6 +6,7 @@ use quorlock_tests::{Cluster, LockStep, Monitor, Proxy, RecordedCommand, Sentine
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
+use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,6 +23,8 @@ struct Testbed {
     cluster: Option<Cluster>,
     /// Another backend, which stands for all servers.
     store: Option<Store>,
+    /// The host and the command prefix of the servers 0, 1, …. Further servers are local.
+    machines: Vec<(IpAddr, Vec<String>)>,
     servers: Vec<Server>,
     monitors: HashMap<usize, Vec<Monitor>>,
     proxies: Vec<Proxy>,
@@ -91,6 +94,11 @@ impl Testbed {
                 let urls: Vec<_> = (0..count).map(|_| self.start(args)).collect();
                 Ok(urls.join(" "))
             }
+            ["machine", host, ref prefix @ ..] => {
+                let host = host.parse().map_err(|_| format!("not an IP address: {host}"))?;
+                self.machines.push((host, prefix.iter().map(|&word| word.to_owned()).collect()));
+                done
+            }
             ["server", ref args @ ..] => Ok(self.start(args)),
             ["unix", ref args @ ..] => Ok(self.add(Server::on_unix_socket(args))),
             ["sentinels", count] => {
@@ -103,7 +111,9 @@ impl Testbed {
                 Ok(url)
             }
             ["watch", i, count] => {
-                let sentinels = Sentinels::watch(self.server(i)?, index(count)?, &[]);
+                let primary = self.server(i)?;
+                let neighbors: Vec<_> = (0..index(count)?).map(|k| self.servers.get(k).unwrap_or(primary)).collect();
+                let sentinels = Sentinels::watch_beside(primary, &neighbors, &[]);
                 let url = sentinels.url();
                 self.servers.extend(sentinels.0);
                 Ok(url)
@@ -254,7 +264,10 @@ impl Testbed {
     }
 
     fn start(&mut self, args: &[&str]) -> String {
-        self.add(Server::with_args(args))
+        self.add(match self.machines.get(self.servers.len()) {
+            Some((host, prefix)) => Server::on_machine(*host, prefix, args),
+            None => Server::with_args(args),
+        })
     }
 
     /// Changes the password as a secrets manager does: the file always holds one that is valid.
