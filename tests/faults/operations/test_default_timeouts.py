@@ -1,4 +1,4 @@
-"""Fails the primary of servers with their default timeouts, and checks the TTLs that docs/reference/failures.md advises."""
+"""Fails the primary of servers with their default timeouts, and checks the TTLs that docs/backends.md advises."""
 
 import contextlib
 import logging

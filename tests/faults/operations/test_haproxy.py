@@ -1,4 +1,4 @@
-"""A former primary behind HAProxy calls itself a primary until the sentinels demote it. See docs/reference/moved-addresses.md."""
+"""A former primary behind HAProxy calls itself a primary until the sentinels demote it. See docs/failover.md."""
 
 import contextlib
 import re

@@ -1,4 +1,4 @@
-"""Runs every event on every backend, and compares the result with the table in docs/reference/failures.md."""
+"""Runs every event on every backend, and compares the result with the table in README.md."""
 
 import asyncio
 import contextlib
