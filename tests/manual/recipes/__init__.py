@@ -1,1 +1,1 @@
-"""Takes every server and worker recipe of the manual through the same five events. See README.md."""
+"""Takes every server and worker recipe of the manual through the same events. See README.md."""

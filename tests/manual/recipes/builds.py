@@ -22,17 +22,17 @@ LIBRARIES = ROOT / "target/recipes"
 
 SETTINGS = [
     (r".*simulates a deploy.*\n", ""),
-    (r'(quorlock\.\w*Client)\(("redis://localhost"|os.environ\["QUORLOCK_URL"\])\)', rf'\1(os.environ["QUORLOCK_URL"], ttl={TTL})'),
+    (r'(quorlock\.\w*Client)\(("redis://localhost"|os.environ\["QUORLOCK_URL"\])\)', r'\1(os.environ["QUORLOCK_URL"], ttl=$TTL)'),
     (r"new Client\('redis://localhost'\)", "new Client(process.env.QUORLOCK_URL)"),
-    (r"\((process.env.QUORLOCK_URL!?)\)", rf"(\1, {{ ttl: {TTL}_000 }})"),
-    (r"Client\.create\(.*\)", f'Client.builder(System.getenv("QUORLOCK_URL")).ttl(Duration.ofSeconds({TTL})).build()'),
+    (r"\((process.env.QUORLOCK_URL!?)\)", r"(\1, { ttl: $TTL_000 })"),
+    (r"Client\.create\(.*\)", 'Client.builder(System.getenv("QUORLOCK_URL")).ttl(Duration.ofSeconds($TTL)).build()'),
     (r'Client::new\("redis://localhost"\)', "work::new_client()"),
-    (r'Client::builder\(env::var\("QUORLOCK_URL"\)\?\)', rf"\g<0>.ttl(Duration::from_secs({TTL}))"),
+    (r'Client::builder\(env::var\("QUORLOCK_URL"\)\?\)', r"\g<0>.ttl(Duration::from_secs($TTL))"),
     (r'bind\("127.0.0.1:8000"\)', 'bind(("127.0.0.1", env::var("PORT")?.parse()?))'),
     (r'\*url = "redis://localhost"', '*url = getenv("QUORLOCK_URL")'),
-    (r"quorlock_client_new\(&url, 1, NULL,", "new_client(url,"),
-    (r"(quorlock run \w+)", rf"\1 --ttl={TTL}s"),
-    (r'("quorlock", "run", "\w+",)', rf'\1 "--ttl={TTL}s",'),
+    (r"quorlock_client_new\(&url, 1, NULL,", "new_client(url, $TTL,"),
+    (r"(quorlock run \w+)", r"\1 --ttl=$TTLs"),
+    (r'("quorlock", "run", "\w+",)', r'\1 "--ttl=$TTLs",'),
     (r"listen\(8000", "listen(Number(process.env.PORT)"),
     (r"port: 8000", "port: Number(process.env.PORT)"),
     (r"\b8000\b", "$PORT"),
@@ -41,7 +41,7 @@ SETTINGS = [
     (r"#include <unistd.h>\n", r'\g<0>#include "work.h"\n'),
     (r"// (worker|main).rs\n", r"\g<0>mod work;\n"),
 ]
-"""What changes in every page, as regular expressions."""
+"""What changes in every page, as regular expressions. $TTL is the recipe's, in seconds."""
 
 
 def build(recipe, folder, start):
@@ -50,7 +50,7 @@ def build(recipe, folder, start):
         assert old in text, f"the page of {recipe.file} does not contain {old!r}"
         text = text.replace(old, new)
     for pattern, replacement in SETTINGS:
-        text = re.sub(pattern, replacement, text)
+        text = re.sub(pattern, replacement.replace("$TTL", str(recipe.ttl)), text)
     if recipe.file.startswith("shop/"):
         start_django_project(start, folder)
     shutil.copytree(Path(__file__).with_name("work"), folder, dirs_exist_ok=True)
@@ -100,7 +100,7 @@ def c(source):
     def build(text, folder, start):
         # Other parts of `make test-all` replace the library meanwhile, so it can be missing for a moment.
         library = eventually(lambda: shutil.copy(ROOT / f"target/{PROFILE}/libquorlock.so", folder / "libquorlock.so.0"))
-        flags = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-pthread", f"-DTTL_MS={TTL}000", f"-I{ROOT}/include", f"-Wl,-rpath,{folder}"]
+        flags = ["-std=c23", "-Wall", "-Wextra", "-Werror", "-pthread", f"-DTTL={TTL}", f"-I{ROOT}/include", f"-Wl,-rpath,{folder}"]
         start("cc", *flags, source, library, "-o", "program").exits()
         return ["./program"]
 

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from .events import EVENTS, sigint
+from .events import EVENTS, overrun, sigint
 from .vendor import Vendor
 
 
@@ -34,7 +34,7 @@ def pytest_terminal_summary(terminalreporter):
                 tables.setdefault(title, {}).setdefault(name, {}).update(result)
     for line in sorted(figures):
         terminalreporter.write_line(line)
-    columns = [event.__name__ for event in [*EVENTS, sigint]]
+    columns = [event.__name__ for event in [*EVENTS, sigint, overrun]]
     for title, rows in sorted(tables.items()):
         terminalreporter.write_line("")
         for name, cells in [(title, columns), *((name, [rows[name].get(column, "-") for column in columns]) for name in sorted(rows))]:

@@ -14,6 +14,7 @@ from .judge import CRASH, HANG, LOCK_LEFT, WORK_DROPPED, Journal, require
 
 HANG_LIMIT = 60
 RIVALS = 60
+NESTED_LOCK = "audit"
 
 
 class Deployment(contextlib.ExitStack):
@@ -22,16 +23,17 @@ class Deployment(contextlib.ExitStack):
     def __init__(self, recipe, folder, limits=None):
         super().__init__()
         self.recipe, self.limits, self.instances = recipe, limits or {}, []
-        self.journal, self.finish = Journal(folder / "journal"), folder / "finish"
+        self.journal, self.finish, self.nest = Journal(folder / "journal"), folder / "finish", folder / "nest"
         self.bed = self.enter_context(contextlib.closing(Bed()))
         self.pool = self.enter_context(ThreadPoolExecutor(RIVALS))
         self.url, self.key = self.bed.server("--notify-keyspace-events", "Kx"), f"lock:{{{recipe.lock}}}"
         self.client = self.enter_context(quorlock.Client(self.url, server_timeout=10))
         self.bank = Bank(self) if recipe.bank else None
 
-    def launch(self, command, start):
+    def launch(self, command, start, names="01"):
         self.prolong_work()
-        for name in "01":
+        self.nest.unlink(missing_ok=True)
+        for name in names:
             env = {"QUORLOCK_URL": self.bed.ask("proxy", 0)}
             if issubclass(self.recipe.host, Queue | Supervised):
                 env["BROKER_URL"] = self.bed.server()
@@ -39,7 +41,7 @@ class Deployment(contextlib.ExitStack):
                 env["DATABASE_URL"] = self.bank.url
             self.instances.append(self.recipe.host(name, self.recipe, command, start, env))
             self.callback(self.instances[-1].close)
-        self.until(lambda: all(instance.is_ready() for instance in self.instances), HANG, "both instances start", 3 * HANG_LIMIT)
+        self.until(lambda: all(instance.is_ready() for instance in self.instances), HANG, "the instances start", 3 * HANG_LIMIT)
 
     def watch(self, seconds, condition=lambda: False):
         """Returns the condition's value once it is true, or when the time is over. Fails on an overlap or a crash meanwhile."""
@@ -63,10 +65,11 @@ class Deployment(contextlib.ExitStack):
         return self.client.inspect(self.recipe.lock)
 
     def watch_expiry(self):
-        """Returns a function that reports whether the lock has expired since now. With a short TTL, that looks much like a release."""
+        """Returns a function that reports whether the lock or the nested one has expired since now. That looks much like a release."""
         events = self.enter_context(redis.Redis.from_url(self.url, protocol=2).pubsub())
-        events.subscribe(f"__keyspace@0__:{self.key}")
-        assert events.get_message(timeout=HANG_LIMIT)["type"] == "subscribe"
+        for key in self.key, f"lock:{{{NESTED_LOCK}}}":
+            events.subscribe(f"__keyspace@0__:{key}")
+            assert events.get_message(timeout=HANG_LIMIT)["type"] == "subscribe"
 
         def has_expired():
             events.ping()
@@ -123,6 +126,18 @@ class Deployment(contextlib.ExitStack):
                 self.journal.log("rival", lease.fence, "done")
 
         return self.pool.submit(work)
+
+    def successor(self, behind=None):
+        """Queues another program that keeps the lock, and returns a future of its lease. `behind` is a request that already waits."""
+
+        def acquire():
+            lease = self.client.acquire(self.recipe.lock, wait=None)
+            self.journal.log("successor", lease.fence, "next")
+            return lease
+
+        future = self.pool.submit(acquire)
+        self.until(lambda: self.inspect().waiters > bool(behind and behind.is_alive()), HANG, "the successor waits")
+        return future
 
     def until_served(self, rivals):
         self.until(lambda: all(rival.done() for rival in rivals), LOCK_LEFT, "another program gets the lock")

@@ -1,10 +1,11 @@
-"""The five events. Each begins while one instance works under the lock and the other stands by."""
+"""The events. Each begins while one instance works under the lock. Except in `overrun`, another stands by."""
 
 import signal
+import time
 
 from .bank import deposit
 from .builds import TTL
-from .deployment import RIVALS
+from .deployment import NESTED_LOCK, RIVALS
 from .hosts import Request, Server
 from .judge import CRASH, HANG, LOCK_LEFT, NO_EXIT, OVERLAP, WORK_DROPPED, require
 
@@ -13,6 +14,9 @@ STEPS = 20
 
 REACTION_MS = 1000
 """How long after its deadline the work may take to stop. That covers the step that is under way, on a loaded machine."""
+
+PROMPTLY = 12
+"""Seconds for a handoff and an exit. Enough for a loaded machine, and well below the pages' drain of 20 s."""
 
 
 def burst(deployment):
@@ -89,24 +93,27 @@ def outage(deployment):
 
 def stop(deployment, number=signal.SIGTERM):
     holder, standby = deployment.holder_and_standby()
-    work = deployment.journal.read()[-1]
+    work, drain = deployment.journal.read()[-1], deployment.recipe.drain
     has_expired = deployment.watch_expiry()
     standby.signal(number)
     deployment.until(standby.has_exited, NO_EXIT, "the standby exits")
 
-    successor = deployment.rival()
+    waiting = None
+    if drain and drain.rejects_waiters:
+        waiting = Request(holder.port, deployment.recipe.target, repeats_after=())
+        deployment.until(lambda: deployment.inspect().waiters, HANG, "a second caller waits")
+    successor = deployment.successor(behind=waiting)
     deployment.until(deployment.steps(5), HANG, "the holder goes on")
-    holder.signal(number)
+    begin_shutdown(deployment, holder, number)
     if holder.finishes_work:
         steps = deployment.steps(3 * STEPS)
         deployment.until(lambda: steps() or holder.has_exited() or successor.done(), HANG, "the holder drains")
+        deployment.nest.touch()
         deployment.finish_work()
-    deployment.until(holder.has_exited, NO_EXIT, "the holder exits")
-    deployment.until_served([successor])
-    require(not has_expired() and not deployment.inspect().held, LOCK_LEFT, "the lock was left to expire")
+    hand_off(deployment, holder, successor, has_expired)
 
     if holder.finishes_work:
-        require(work._replace(done=True) in deployment.journal.read(), WORK_DROPPED, "the signal has ended the work")
+        require(work._replace(what="done") in deployment.journal.read(), WORK_DROPPED, "the signal has ended the work")
         if holder.calls:
             deployment.until(lambda: any(call.succeeded() for call in holder.calls), WORK_DROPPED, "the caller has its result")
         if deployment.recipe.scheduled:
@@ -115,10 +122,93 @@ def stop(deployment, number=signal.SIGTERM):
     for instance in deployment.instances:
         status = instance.programs[-1].process.returncode
         require(status in (0, -number, 128 + number), CRASH, f"instance {instance.name} has exited with {status}")
+    if drain:
+        require_phases(deployment, work, "step", "nested", "done", "next")
+        require(not deployment.client.inspect(NESTED_LOCK).held, LOCK_LEFT, "the nested lock is still held")
+        status = holder.programs[-1].process.returncode
+        require(status == 0, CRASH, f"the holder has exited with {status}")
+        if isinstance(holder, Server):
+            bodies = [body for call in holder.calls for body in call.bodies]
+            require(any("fence" in body and str(work.fence) in body for body in bodies), WORK_DROPPED, f"the caller got {bodies}")
+    if waiting:
+        deployment.until(lambda: not waiting.is_alive(), HANG, "the second caller has an answer")
+        require(waiting.statuses == [503], WORK_DROPPED, f"the second caller got {waiting.statuses}")
 
 
 def sigint(deployment):
     stop(deployment, signal.SIGINT)
 
 
+def overrun(deployment):
+    """The work outlasts the drain. This needs one instance of `Recipe.with_short_drain`."""
+    holder = deployment.until_working(deployment.instances, "an instance works")
+    work, has_expired = deployment.journal.read()[-1], deployment.watch_expiry()
+    successor = deployment.successor()
+    begin_shutdown(deployment, holder, signal.SIGTERM)
+    deployment.recipe.drain.outcome(deployment, holder, work, successor, has_expired)
+
+
+def keeps_its_lock(deployment, holder, work, successor, has_expired):
+    """The work loses its lease, but the lock stays taken until the work ends."""
+    deployment.until(lambda: "lost" in deployment.journal.phases(work) or holder.has_exited(), HANG, "the lease is lost")
+    steps = deployment.steps(3 * STEPS)
+    deployment.until(lambda: steps() or holder.has_exited(), HANG, "the work goes on")
+    deployment.finish_work()
+    hand_off(deployment, holder, successor, has_expired)
+    require_phases(deployment, work, "step", "lost", "done", "next")
+
+
+def is_cancelled(deployment, holder, work, successor, has_expired):
+    """The host cancels the work, which releases the lock."""
+    hand_off(deployment, holder, successor, has_expired)
+    require_phases(deployment, work, "step", "next")
+
+
+def is_killed(deployment, holder, work, successor, has_expired):
+    """The work ends with its process, and the lock expires."""
+    drain = deployment.recipe.drain
+    if not drain.timeouts:  # Kubernetes or systemd kills all processes after the grace period.
+        deployment.until(deployment.steps(3 * STEPS), HANG, "the holder drains")
+        holder.close()
+    deployment.until(holder.has_exited, NO_EXIT, "the holder exits")
+    exited = time.monotonic()
+    require("next" not in deployment.journal.phases(work), OVERLAP, "the lock has changed hands before the exit")
+    deployment.until_served([successor])
+    require(time.monotonic() - exited < deployment.recipe.ttl + PROMPTLY, LOCK_LEFT, "the handoff was late")
+    require(has_expired(), OVERLAP, "the lock of unfinished work was released")
+    release(successor)
+    # After `close`, the process may end before the work takes another step.
+    lost = ["lost"] if drain.closes_before_kill and "lost" in deployment.journal.phases(work) else []
+    require_phases(deployment, work, "step", *lost, "next")
+
+
+def begin_shutdown(deployment, holder, number):
+    holder.signal(number)
+    if drain := deployment.recipe.drain:
+        deployment.until(lambda: drain.announcement in repr(holder), HANG, "the shutdown begins")
+
+
+def hand_off(deployment, holder, successor, has_expired):
+    """The holder must release the lock, and exit while the successor has it."""
+    began = time.monotonic()
+    deployment.until(holder.has_exited, NO_EXIT, "the holder exits")
+    exited = time.monotonic()
+    deployment.until_served([successor])
+    if deployment.recipe.drain:
+        require(exited - began < PROMPTLY, NO_EXIT, "the exit was late")
+        require(time.monotonic() - began < PROMPTLY, LOCK_LEFT, "the handoff was late")
+    release(successor)
+    require(not has_expired() and not deployment.inspect().held, LOCK_LEFT, "the lock was left to expire")
+
+
+def release(successor):
+    require(successor.result().release(), OVERLAP, "the old instance has taken the lock from its successor")
+
+
+def require_phases(deployment, work, *expected):
+    phases = deployment.journal.phases(work)
+    require(phases == list(expected), WORK_DROPPED, f"the phases were {phases}, not {list(expected)}")
+
+
 EVENTS = [burst, disconnect, lost_lease, outage, stop]
+"""The events that the same two instances go through."""

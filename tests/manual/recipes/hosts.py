@@ -105,7 +105,7 @@ class Request(threading.Thread):
     def __init__(self, port, path, repeats_after=frozenset({503})):
         super().__init__(daemon=True)
         self.connection, self.path = http.client.HTTPConnection("127.0.0.1", port), path
-        self.statuses, self.repeats_after = [], repeats_after
+        self.statuses, self.bodies, self.repeats_after = [], [], repeats_after
         self.start()
 
     def run(self):
@@ -113,7 +113,7 @@ class Request(threading.Thread):
             while not self.statuses or self.statuses[-1] in self.repeats_after:
                 self.connection.request("POST", self.path)
                 response = self.connection.getresponse()
-                response.read()
+                self.bodies.append(response.read().decode())
                 self.statuses.append(response.status)
                 time.sleep(0.1)
 

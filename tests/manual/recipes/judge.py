@@ -25,7 +25,8 @@ def require(condition, verdict, detail):
 class Entry(NamedTuple):
     instance: str
     fence: int
-    done: bool
+    what: str
+    """One of step, lost, nested and done from the work, or next from the successor."""
 
 
 class Journal:
@@ -45,10 +46,15 @@ class Journal:
         for line in lines:
             self.offset += len(line) + 1
             instance, fence, what = line.split()
-            self.entries.append(entry := Entry(instance, int(fence), what == "done"))
+            self.entries.append(entry := Entry(instance, int(fence), what))
             for last in self.entries[-2:-1]:
-                require(entry.fence > last.fence or last == entry._replace(done=False), OVERLAP, f"{entry} follows {last}")
+                continues = (last.instance, last.fence) == (entry.instance, entry.fence) and last.what != "done"
+                require(entry.fence > last.fence or continues, OVERLAP, f"{entry} follows {last}")
         return self.entries
+
+    def phases(self, work):
+        """Returns what was logged since the work began, without consecutive repeats."""
+        return [what for what, _ in itertools.groupby(entry.what for entry in self.read() if entry.fence >= work.fence)]
 
     def __repr__(self):
         return "\n".join([f"{entry} * {len(list(repeats))}" for entry, repeats in itertools.groupby(self.entries)][-10:])

@@ -6,7 +6,7 @@ import pytest
 
 from .builds import TTL, build
 from .deployment import Deployment
-from .events import burst, disconnect, lost_lease, outage, sigint, stop
+from .events import burst, disconnect, lost_lease, outage, overrun, sigint, stop
 from .judge import CRASH, HANG, LOCK_LEFT, NO_EXIT, OVERLAP, WORK_DROPPED, Failure
 from .rows import CURRENT, RECIPES
 
@@ -57,7 +57,12 @@ OLD_PAGES = {
 
 def old(name, work=None, *changes):
     recipe = RECIPES[name]
-    return replace(recipe, revision=f"10eea2c9:docs/{OLD_PAGES[name]}.md", work=work or recipe.work, changes=[*recipe.changes, *changes])
+    revision = f"10eea2c9:docs/{OLD_PAGES[name]}.md"
+    return replace(recipe, revision=revision, work=work or recipe.work, changes=[*recipe.changes, *changes], drain=None)
+
+
+def overrunning(name, change):
+    return replace(RECIPES[name], changes=[change]).with_short_drain()
 
 
 def old_fastapi(endpoint):
@@ -76,6 +81,8 @@ ASYNCIO_ELECTION = old(
 )
 EVENT_ONLY = replace(RECIPES["python_election"], changes=[("    stop.set()\n    client.close(drain=20)\n", "    stop.set()\n")])
 UNFENCED_AXUM = replace(RECIPES["axum"], changes=[("begin_fenced(&app.db, lease)", "app.db.acquire()"), ("tx.commit().await?;", "")])
+EARLY_RELEASE = overrunning("node_worker", ("async (lease) => {", "async (lease) => { lease.signal.onabort = () => lease.release().catch(() => {})"))
+EXIT_AFTER_CLOSE = overrunning("express", ("drain: 20_000 })", "drain: 20_000 }); process.exit()"))
 
 
 def python_work(placeholder, lease=CURRENT):
@@ -107,6 +114,8 @@ FAULTY = [
     ("asyncio_election", ASYNCIO_ELECTION, lost_lease, OVERLAP, None),
     ("c_election", C_ELECTION, outage, CRASH, None),
     ("c_election", C_ELECTION, stop, NO_EXIT, "the holder exits"),
+    ("node_worker", EARLY_RELEASE, overrun, OVERLAP, None),
+    ("express", EXIT_AFTER_CLOSE, overrun, WORK_DROPPED, "the phases were"),
 ]
 
 
@@ -114,8 +123,13 @@ FAULTY = [
 def test_a_faulty_recipe_is_rejected(name, recipe, event, verdict, wait, tmp_path, start, record_property):
     command = build(recipe, tmp_path, start)
     with Deployment(recipe, tmp_path, limits={wait: 5 * TTL}) as deployment:
-        deployment.launch(command, start)
-        deployment.holder_and_standby()  # Until the event, the recipe works.
+        # Until the event, the recipe works.
+        if event is overrun:
+            deployment.launch(command, start, names="0")
+            deployment.until_working(deployment.instances, "an instance works")
+        else:
+            deployment.launch(command, start)
+            deployment.holder_and_standby()
         with pytest.raises(Failure) as caught:
             event(deployment)
         record_property("faulty recipe", (name, {event.__name__: caught.value.verdict}))

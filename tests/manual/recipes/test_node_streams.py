@@ -1,4 +1,4 @@
-"""The streaming servers for Node.js, at each point at which a caller can hang up. rows.py also takes them through the five events."""
+"""The streaming servers for Node.js, at each point at which a caller can hang up. rows.py also takes them through the events."""
 
 import contextlib
 import http.client

@@ -8,7 +8,7 @@ import pytest
 from ..pages import PAGES, blocks, page_of
 from .builds import build, rust
 from .deployment import Deployment
-from .events import EVENTS, sigint
+from .events import EVENTS, overrun, sigint
 from .judge import HANG, Failure
 from .rows import RECIPES
 
@@ -44,6 +44,19 @@ def test_a_recipe_survives_every_event(name, tmp_path, start, record_property):
         pytest.fail("\n".join(failures), pytrace=False)
 
 
+@pytest.mark.parametrize("name", [name for name, recipe in RECIPES.items() if recipe.drain])
+def test_work_that_outlasts_the_drain_ends_as_the_page_says(name, tmp_path, start, record_property):
+    recipe = RECIPES[name].with_short_drain()
+    with Deployment(recipe, tmp_path) as deployment:
+        try:
+            deployment.launch(build(recipe, tmp_path, start), start, names="0")
+            overrun(deployment)
+        except Failure as failure:
+            record_property("recipe", (name, {"overrun": failure.verdict.upper()}))
+            pytest.fail(f"{failure}\n{deployment}", pytrace=False)
+    record_property("recipe", (name, {"overrun": "ok"}))
+
+
 def test_the_axum_recipe_rejects_a_stale_holder(tmp_path, start):
     recipe = RECIPES["axum"]
     with Deployment(recipe, tmp_path) as deployment:
@@ -73,8 +86,9 @@ def test_every_framework_page_has_a_row():
 
 
 def test_every_server_and_worker_in_the_manual_has_a_row():
+    pages = {name: recipe.page() for name, recipe in RECIPES.items()}
     for path, page in PAGES.items():
-        rows = [recipe for recipe in RECIPES.values() if recipe.page() == page]
+        rows = [recipe for name, recipe in RECIPES.items() if pages[name] == page]
         placeholders = [recipe.work[0] for recipe in rows] + [f"// {recipe.file}\n" for recipe in rows if recipe.main]
         for block in filter(SERVICE.search, blocks(r"\w.*", page)):
             assert any(placeholder in block for placeholder in placeholders), f"rows.py has no row for this block of {path.name}:\n{block}"

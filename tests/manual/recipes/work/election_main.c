@@ -23,7 +23,7 @@ int main(void) {
     sigemptyset(&signals);
     sigaddset(&signals, SIGTERM);
     pthread_sigmask(SIG_BLOCK, &signals, NULL);
-    if (new_client(getenv("QUORLOCK_URL"), &client) || pthread_create(&stopper, NULL, stop_on_sigterm, client)) return 1;
+    if (new_client(getenv("QUORLOCK_URL"), TTL, &client) || pthread_create(&stopper, NULL, stop_on_sigterm, client)) return 1;
     int status = schedule(client, tick);
     if (status != QUORLOCK_OK) return status != QUORLOCK_CANCELLED;
     pthread_join(stopper, NULL);

@@ -11,3 +11,12 @@ export async function step(fence, signal) {
   if (finished) log(fence, 'done')
   return !finished
 }
+
+export async function observedStep(client, lease) {
+  log(lease.fence, lease.held ? 'step' : 'lost')
+  await sleep(25)
+  if (!existsSync('finish')) return true
+  if (existsSync('nest') && lease.held) await client.withLock('audit', () => log(lease.fence, 'nested'))
+  log(lease.fence, 'done')
+  return false
+}
