@@ -110,9 +110,12 @@ def c(source):
 def rust(*arguments):
     def build(text, folder, start):
         messages = map(json.loads, (LIBRARIES / "cargo.json").read_text().splitlines())
-        crates = {message["target"]["name"]: message["filenames"][0] for message in messages if "filenames" in message}
+        artifacts = [(message["target"]["name"], message["filenames"][0]) for message in messages if "filenames" in message]
+        crates = dict(artifacts)
+        # Cargo builds each crate in its own folder.
+        folders = sorted({f"-Ldependency={Path(file).parent}" for _, file in artifacts})
         externs = [f"--extern={name}={crates[name]}" for name in ("quorlock", "tokio", "axum", "sqlx")]
-        start("rustc", "--edition=2024", "-L", Path(crates["tokio"]).parent, *externs, *arguments, "-o", "program", TTL=str(TTL)).exits()
+        start("rustc", "--edition=2024", *folders, *externs, *arguments, "-o", "program", TTL=str(TTL)).exits()
         return ["./program"]
 
     return build
