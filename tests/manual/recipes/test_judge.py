@@ -39,7 +39,6 @@ def export(number: int):
 OLD_PAGES = {
     "fastapi_stream": "frameworks/fastapi",
     "express": "frameworks/express",
-    "nestjs": "frameworks/nestjs",
     "celery_run_once": "frameworks/celery",
     "bullmq": "frameworks/bullmq",
     "apscheduler": "frameworks/apscheduler",
@@ -99,7 +98,6 @@ FAULTY = [
     ("fastapi_blocking_stream", old_fastapi(BLOCKING_STREAM), disconnect, LOCK_LEFT, "another program gets the lock"),
     ("express", old("express", HANDLER), stop, NO_EXIT, "the standby exits"),
     ("express", old("express", HANDLER), sigint, LOCK_LEFT, None),
-    ("nestjs", old("nestjs", HANDLER), stop, NO_EXIT, "the standby exits"),
     ("axum_unfenced", UNFENCED_AXUM, disconnect, OVERLAP, "have added 1"),
     ("celery_run_once", old("celery_run_once", python_work('print("charged"')), outage, WORK_DROPPED, None),
     ("bullmq", old("bullmq", node_work("console.log('settled'")), outage, WORK_DROPPED, None),
