@@ -60,7 +60,7 @@ test-python-slow: $(PYTEST_NEEDS) setup-databases # the rest of test-python
 OUTSIDE_NEEDS := $(PYTEST_NEEDS) setup-databases $(TARGET)/programs/.made
 BACKENDS_NEED := $(OUTSIDE_NEEDS) mysql-servers setup-curator $(TARGET)/etcd-3.5/.made
 CLI_NEEDS := $(OUTSIDE_NEEDS) $(TARGET)/integrations/.$(PROFILE)
-INTEGRATIONS_NEED := $(CLI_NEEDS) $(BUILT)/libquorlock.so $(TARGET)/orms/.$(PROFILE) bindings-node/node_modules/.compiled mysql-servers $(TARGET)/uwsgi
+INTEGRATIONS_NEED := $(CLI_NEEDS) $(TARGET)/orms/.$(PROFILE) bindings-node/node_modules/.compiled mysql-servers $(TARGET)/uwsgi
 TRAFFIC := tests/backends/test_traffic.py
 MANUAL := tests/manual --ignore tests/manual/recipes
 PYTEST_SUITES := $(PYTEST) --timeout 240 --ignore $(TRAFFIC)

@@ -20,5 +20,5 @@ $(RECIPE_LIBRARIES)/python/.made: tests/manual/recipes/requirements.txt | $(TOOL
 
 # The events mostly wait, so several recipes run at a time. Without bytecode files, every process would compile its framework.
 .PHONY: test-recipes
-test-recipes: setup-java setup-sqlite setup-databases $(PYTEST_NEEDS) $(TARGET)/integrations/.$(PROFILE) $(BUILT)/libquorlock.so $(RECIPE_LIBRARIES)/cargo.json $(RECIPE_LIBRARIES)/jars/.$(PROFILE) $(RECIPE_LIBRARIES)/python/.made # take every server and worker recipe of the manual through five events (RECIPES='fastapi or express')
+test-recipes: setup-java setup-sqlite setup-databases $(PYTEST_NEEDS) $(TARGET)/integrations/.$(PROFILE) $(BUILT)/libquorlock.so $(RECIPE_LIBRARIES)/cargo.json $(RECIPE_LIBRARIES)/jars/.$(PROFILE) $(RECIPE_LIBRARIES)/python/.made # take every server and worker recipe of the manual through its events (RECIPES='fastapi or express')
 	PROFILE=$(PROFILE) PYTHONDONTWRITEBYTECODE= $(PYTEST) -n 6 tests/manual/recipes $(if $(RECIPES),-k '$(RECIPES)')
