@@ -32,7 +32,7 @@ for line in sys.stdin:
     elif verb == "begin":
         ran: list[bool] = []
         result = client.run_once(given, keep=60).run(lambda lease: ran.append(True) or job(lease))
-        say("ok" if ran else f"done {(result or b'').decode()}")
+        say("ok" if ran else f"done {result.decode() if isinstance(result, bytes) else result}")
     elif verb == "leader":
         leader = client.election(given).leader()
         say(leader.fence if leader else 0)
