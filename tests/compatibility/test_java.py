@@ -45,7 +45,9 @@ def breaks(old_jars, tree):
     report = tree / "japicmp.xml"
     # The missing classes are those of Spring and ShedLock.
     run(*JAPICMP, "--old", old_jars, "--new", jars(tree), "--ignore-missing-classes", "--xml-file", report)
-    return list(incompatible_changes(ElementTree.parse(report).getroot()))
+    classes = {element.get("fullyQualifiedName"): element for element in ElementTree.parse(report).iter("class")}
+    # A member of an interface is always public, but no program can name it if the interface is not.
+    return [change for name, element in classes.items() if name.partition("$")[0] in classes for change in incompatible_changes(element)]
 
 
 def test_released_api_is_unchanged(released_jars, steps, tmp_path):
