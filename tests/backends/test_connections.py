@@ -75,6 +75,8 @@ if os.fork():
     waiter.join()
     lease = client.acquire("job")
     client.close()
+    with contextlib.suppress(quorlock.LockLostError):
+        lease.release()
     print("closed")
     input()
     lease = other.acquire("job")
