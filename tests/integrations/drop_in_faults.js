@@ -17,6 +17,11 @@ const libraries = {
   'redlock 4': { original: load('redlock4'), 'drop-in': ours.Redlock4 },
   'redlock 5': redlock5,
   'redlock 5 with BullMQ': redlock5,
+  'redlock 5 with few retries': redlock5,
+}
+const clientOptions = {
+  'redlock 5 with BullMQ': { maxRetriesPerRequest: null },
+  'redlock 5 with few retries': { maxRetriesPerRequest: 8 }, // about 11 s, where the default lasts for over a minute
 }
 
 // Each prepares a cell, and returns the call that meets the fault.
@@ -34,7 +39,7 @@ async function main() {
       for (const [call, prepare] of Object.entries(calls)) {
         if (call === 'using' && library === 'redlock 4') continue
         const name = [library, call, side].join('/')
-        const client = new Redis({ ...options, ...(library.endsWith('BullMQ') && { maxRetriesPerRequest: null }) }).on('error', () => {})
+        const client = new Redis({ ...options, ...clientOptions[library] }).on('error', () => {})
         const redlock = new Redlock([client], { retryCount: 0 })
         await client.ping()
         await redlock.release(await redlock.acquire([name], ttl))

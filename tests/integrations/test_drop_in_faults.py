@@ -1,6 +1,6 @@
 """Where an original gets through a fault, its drop-in does too. Where it fails, its drop-in does not hang. Run with `-rP` to see the table.
 
-A cell is one call, without retries of the lock's own. Its client has the default retries, or the endless ones that BullMQ requires.
+A cell is one call, without retries of the lock's own. Its client has the default retries, a few, or the endless ones that BullMQ requires.
 All cells of a fault run side by side.
 """
 
@@ -38,7 +38,7 @@ FAULTS = {
     "failover": (["cmd 0 SET replicated yes", "cmd 0 WAIT 1 4000", "kill 0"], 0, []),
     "long outage": (["cmd 0 SAVE", "kill 0"], 25, ["start-with-data 0"]),
 }
-# These last longer than a drop-in may retry them.
+# These last longer than a drop-in may retry them, except in a release with ioredis's default or endless retries.
 ERROR_REPLIES = {
     "OOM": (["cmd 0 CONFIG SET maxmemory 1"], 45, ["cmd 0 CONFIG SET maxmemory 0"]),
     "NOREPLICAS": (["cmd 0 CONFIG SET min-replicas-to-write 1"], 45, ["cmd 0 CONFIG SET min-replicas-to-write 0"]),
@@ -124,15 +124,16 @@ def test_the_drop_ins_survive_what_the_originals_survive(fault, bed, start, stac
     rows = {name.rpartition("/")[0] for name in outcomes}
     table = {row: (outcomes[f"{row}/original"], outcomes[f"{row}/drop-in"]) for row in sorted(rows)}
     print(*(f"{fault} | {row} | {theirs} | {ours}" for row, (theirs, ours) in table.items()), sep="\n")
-    assert len(table) == 21
+    assert len(table) == 25
     if fault in ERROR_REPLIES or fault == "long outage":
         warnings = [line for line in node.err.splitlines() if STILL_RETRYING in line]
         print(*warnings, sep="\n")
         assert len(warnings) == 1 and ("refused" if fault == "long outage" else fault) in warnings[0]
         assert STILL_RETRYING in caplog.text
     if fault in ERROR_REPLIES:
-        # A full server rejects only new locks. An endless release outlasts the fault, which redlock's own script ignores.
-        succeeds = [row for row in table if "extend" in row or "release" in row] if fault == "OOM" else ["redlock 5 with BullMQ/release"]
+        # A full server rejects only new locks. A release is retried for as long as ioredis would, and redlock's own script ignores the fault.
+        patient = ["redlock 4/release", "redlock 5 with BullMQ/release", "redlock 5/release"]
+        succeeds = [row for row in table if "extend" in row or "release" in row] if fault == "OOM" else patient
         assert [row for row, (_, ours) in table.items() if not ours.endswith("Error")] == succeeds
         assert all(table[row][1] == "ok" for row in succeeds)
         assert all(theirs.endswith("Error") for row, (theirs, _) in table.items() if "acquire" in row or "using" in row)
