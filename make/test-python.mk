@@ -87,14 +87,14 @@ test-manual: $(INTEGRATIONS_NEED) # run the manual's programs for frameworks, sc
 	$(PYTEST_SUITES) $(MANUAL)
 
 .PHONY: test-backends-fast test-cli-fast test-outside-slow
-test-backends-fast: $(OUTSIDE_NEEDS) # the parts of test-backends and test-integrations that are in `make test`
+test-backends-fast: $(OUTSIDE_NEEDS) # the parts of test-backends, test-integrations and test-manual that are in `make test`
 	$(PYTEST_SUITES) tests/backends tests/integrations $(MANUAL) -m 'not slow'
 	$(PYTHON) tests/backends/mutants.py --check
 
 test-cli-fast: $(OUTSIDE_NEEDS) # the part of test-cli that is in `make test`, and the tests in tools/tests
 	$(PYTEST_SUITES) -c tests/pytest.ini tests/cli tools/tests -m 'not slow'
 
-# One pytest run for all three, so that their tests fill each other's waits.
+# One pytest run for all four, so that their tests fill each other's waits.
 test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) # the slow tests of test-backends, test-cli, test-integrations and test-manual
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST_SUITES) tests/backends tests/cli tests/integrations $(MANUAL) -m slow

@@ -1,6 +1,7 @@
-"""The reader of the manual. It finds a block, a section or a phrase on whichever page it is, so that moving one breaks no test.
+"""The reader of the manual. It finds a block, a section or a phrase on whichever page it is.
 
-A look-up fails unless it has exactly one result. Scripts import this module too, so it needs only the standard library.
+The files and commands of one program must stay on one page. A look-up fails unless it has exactly one result.
+Scripts import this module too, so it needs only the standard library.
 """
 
 import re

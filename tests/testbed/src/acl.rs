@@ -1,13 +1,24 @@
 //! The least-privilege user that the manual describes.
 
 use crate::Server;
+use std::path::{Path, PathBuf};
 
-/// Returns the manual's `ACL SETUSER` command, from whichever page has it.
+/// Returns the text of every page in the folder and below it.
+fn pages(folder: &Path) -> String {
+    let paths = std::fs::read_dir(folder).expect("the manual's folder").map(|entry| entry.expect("an entry").path());
+    let text = |path: PathBuf| match path.extension() {
+        _ if path.is_dir() => pages(&path),
+        Some(extension) if extension == "md" => std::fs::read_to_string(path).expect("a page"),
+        _ => String::new(),
+    };
+    paths.map(text).collect()
+}
+
 fn documented_command() -> String {
-    let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).expect("the manual's folder");
-    let paths = pages.map(|page| page.expect("a page").path()).filter(|path| path.extension() == Some("md".as_ref()));
-    let manual: String = paths.map(|path| std::fs::read_to_string(path).expect("a page")).collect();
-    manual.lines().find(|line| line.starts_with("ACL SETUSER locks ")).expect("the manual has it").to_owned()
+    let manual = pages(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs"));
+    let found: Vec<_> = manual.lines().filter(|line| line.starts_with("ACL SETUSER locks ")).collect();
+    assert_eq!(found.len(), 1, "the manual should define the user once");
+    found[0].to_owned()
 }
 
 impl Server {
