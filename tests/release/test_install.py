@@ -74,7 +74,7 @@ def test_the_jar(project: Project, released: Rehearsal, artifact: str) -> None:
     project.write("pom.xml", pom)
     options = ["--batch-mode", "--strict-checksums", f"-Dmaven.repo.local={WORK / 'maven'}", "-Dmdep.outputFile=classpath"]
     run("mvn", *options, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath", cwd=project.folder)
-    assert ".jar>rehearsal=" in (cached / f"quorlock/{VERSION}/_remote.repositories").read_text()
+    assert ".jar>rehearsal-" in (cached / f"quorlock/{VERSION}/_remote.repositories").read_text()
     project.acquires(shutil.which("java"), "-cp", (project.folder / "classpath").read_text(), project.example("java", "Orders.java"))
 
 
