@@ -99,7 +99,9 @@ def test_the_job_ends_when_its_guard_is_killed(start: Start) -> None:
 
 
 def test_the_guard_starts_in_a_virtual_environment_and_ignores_the_current_directory(start: Start, tmp_path: Path) -> None:
-    assert start(PYTHON[0], "-m", "venv", "--without-pip", "--system-site-packages", "my env").ends()[0] == 0
+    # Wine 8.0 lacks CopyFile2, and shutil copies by itself without it.
+    create = "import _winapi, venv; del _winapi.CopyFile2; venv.create('my env', system_site_packages=True)"
+    assert start(*PYTHON, create).ends()[0] == 0
     (tmp_path / "quorlock.py").write_text("raise SystemExit(3)")
     python = tmp_path / "my env/Scripts/python.exe"
     assert start(python, "-P", "-m", "quorlock", "run", "job", "--", "cmd", "/c", "echo ran").ends() == (0, "ran", "")
