@@ -103,7 +103,7 @@ python_on_arm64() {
 python_on_musl() {
     local report
     report=$("/lib/ld-musl-$processor.so.1" --list "$work"/site/quorlock/*.so 2>&1 || true)
-    grep -q ': PyErr_Fetch: symbol not found' <<<"$report" || fail "the loader has not linked the module: $report"
+    grep -q ': PyModuleDef_Init: symbol not found' <<<"$report" || fail "the loader has not linked the module: $report"
     ! grep '^Error' <<<"$report" | grep -vE ': _?Py\w+: symbol not found$' || fail "the Python module does not load with musl"
     echo "ok the wheel installs, and musl's loader resolves all symbols of its module except Python's"
 }
