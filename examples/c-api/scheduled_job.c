@@ -20,6 +20,7 @@ int main(void) {
     int error = 0;
     quorlock_schedule_options schedule = QUORLOCK_SCHEDULE_OPTIONS_INIT;
     schedule.cron = "0 3 * * *";
+    schedule.tz = "Europe/Berlin";
 
     quorlock_status status = quorlock_client_new(&url, 1, NULL, &client);
     if (status == QUORLOCK_OK) status = quorlock_scheduled_job_new(client, "report", &schedule, NULL, &job);
