@@ -59,7 +59,8 @@ def page_with(phrase: str) -> str:
 
 def find(pattern: str) -> str:
     """Returns the match of a regular expression, or its only group."""
-    return only(re.findall(pattern, MANUAL, re.MULTILINE), repr(pattern))
+    found: list[str] = re.findall(pattern, MANUAL, re.MULTILINE)
+    return only(found, repr(pattern))
 
 
 def prose(text: str) -> str:

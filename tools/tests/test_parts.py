@@ -173,10 +173,10 @@ def test_help_is_short_and_describes_each_target():
     [("test-a", "ci"), ("test-a test-b", "ci"), ("test-a PROFILE=release", "release"), ("build-a", "release"), ("build-a test-a", "release")],
 )
 def test_suites_and_what_they_build_use_the_quick_profile_unless_told_otherwise(tmp_path, monkeypatch, arguments, profile):
-    for name in ("PROFILE", "MAKEFLAGS", "MFLAGS"):
+    for name in ("PROFILE", "MAKEFLAGS", "MFLAGS", "MAKELEVEL"):
         monkeypatch.delenv(name, raising=False)
     goals = tmp_path / "goals.mk"
-    goals.write_text(f"include Makefile\nbuild-a:\n\t@echo $(PROFILE)\ntest-a test-b:\n\t@echo $(PROFILE); make -f {goals} build-a\n")
+    goals.write_text(f"include Makefile\nbuild-a:\n\t@echo $(PROFILE)\ntest-a test-b:\n\t@echo $(PROFILE); make --no-print-directory -f {goals} build-a\n")
     assert set(make("-f", goals, *arguments.split()).stdout.split()) == {profile}
 
 
