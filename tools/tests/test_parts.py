@@ -176,7 +176,8 @@ def test_suites_and_what_they_build_use_the_quick_profile_unless_told_otherwise(
     for name in ("PROFILE", "MAKEFLAGS", "MFLAGS", "MAKELEVEL"):
         monkeypatch.delenv(name, raising=False)
     goals = tmp_path / "goals.mk"
-    goals.write_text(f"include Makefile\nbuild-a:\n\t@echo $(PROFILE)\ntest-a test-b:\n\t@echo $(PROFILE); make --no-print-directory -f {goals} build-a\n")
+    build = f"make --no-print-directory -f {goals} build-a"
+    goals.write_text(f"include Makefile\nbuild-a:\n\t@echo $(PROFILE)\ntest-a test-b:\n\t@echo $(PROFILE); {build}\n")
     assert set(make("-f", goals, *arguments.split()).stdout.split()) == {profile}
 
 
