@@ -29,8 +29,8 @@ def blocks(language: str) -> list[str]:
 
 
 def readme(language: str) -> None:
-    """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test. Unless the
-    program creates that table, the folder has an orders.db with order 42. A program that writes that file leaves the order as paid."""
+    """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test. Only for the
+    example of a fence column, the folder has an orders.db with order 42. A program that writes that file leaves the order as paid."""
     if language == "rust":
         command = ["cargo", "test", "--quiet", "--profile", PROFILE, *RUST_EXAMPLES, "--doc"]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
@@ -39,7 +39,7 @@ def readme(language: str) -> None:
         return
     mark = {"node": "js"}.get(language, language)
     for number, block in enumerate(blocks(mark)):
-        needs_orders = "CREATE TABLE" not in block
+        needs_orders = "import fenced_update" in block
         with Bed() as bed, tempfile.TemporaryDirectory() as folder:
             urls = bed.servers(3).split(",")
             for name, url in zip(["localhost", "a", "b", "c"], [urls[0], *urls], strict=True):
@@ -204,7 +204,7 @@ def search_terms(_: str) -> None:
 
 def length(_: str) -> None:
     """Prints the size of the manual. A page that outgrows its limit has facts that belong elsewhere: see CONTRIBUTING.md."""
-    words = {path.name: len(text.split()) for path, text in pages.PAGES.items()}
+    words = {str(path.relative_to(ROOT)): len(text.split()) for path, text in pages.PAGES.items()}
     longest = max(words, key=words.__getitem__)
     print(f"{sum(words.values())} words on {len(words)} pages; the longest is {longest} with {words[longest]}")
     assert words[longest] <= 1800, longest
