@@ -217,6 +217,33 @@ fn an_idle_client_awaits_a_replica_that_has_returned() {
 }
 
 #[test]
+fn a_replica_that_is_slow_when_it_returns_is_awaited() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        server(1).stop(secs(5));
+        sell(&client).await.unwrap();
+        server(0).delay_replica(ms(70));
+        advance(secs(8)).await;
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_planned_failover_to_a_replica_that_was_slow_when_it_returned_undoes_no_reported_write() {
+    case(Sentinels, async || {
+        let client = running_client().await;
+        server(1).stop(secs(5));
+        sell(&client).await.unwrap();
+        server(0).delay_replica(ms(70));
+        advance(secs(8)).await;
+        sell(&client).await.unwrap();
+        server(0).begin_planned_failover();
+        assert_fails(Unavailable, sell(&client).await);
+    });
+}
+
+#[test]
 fn a_distant_replica_is_given_up_after_five_writes() {
     cases(REPLICATED, async || {
         let client = running_client().await;

@@ -42,6 +42,11 @@ impl ReplicaList {
         self.online.iter().filter(|replica| replica.lag_s <= MAX_LAG_S)
     }
 
+    /// The replicas that keep reporting, and have loaded their copy.
+    pub(super) fn ready(&self) -> impl Iterator<Item = &Replica> {
+        self.reporting().filter(|replica| replica.offset > 0 || self.offset == 0)
+    }
+
     /// The replicas that have acknowledged this position.
     pub(super) fn reached(&self, offset: u64) -> impl Iterator<Item = &Replica> {
         self.online.iter().filter(move |replica| replica.offset >= offset.max(1))

@@ -33,6 +33,8 @@ pub(super) struct Policy {
     /// Since when a confirmation is overdue.
     pub overdue_since: Option<Instant>,
     slow_batches: u32,
+    /// WAIT has failed, and no trial has shown since that it works.
+    cannot_wait: bool,
     next_trial: Option<Instant>,
     trial_backoff: Backoff,
 }
@@ -48,6 +50,7 @@ impl Policy {
             addresses: BTreeSet::new(),
             overdue_since: None,
             slow_batches: 0,
+            cannot_wait: false,
             next_trial: None,
             trial_backoff: TRIAL_BACKOFF,
         }
@@ -58,7 +61,11 @@ impl Policy {
         if !self.is_fixed {
             if self.listed_at.is_none() {
                 self.expected = list.online.len();
-                self.awaited = list.reporting().filter(|replica| replica.offset > 0 || list.offset == 0).count();
+            }
+            // A replica that has just returned gets no trial first, because a rolling restart promotes it next.
+            let has_joined = list.ready().any(|replica| self.list.ready().all(|it| it.address != replica.address));
+            if has_joined && !self.cannot_wait {
+                self.awaited = self.awaited.max(list.ready().count());
             }
             self.expected = self.expected.max(list.reporting().count()).max(known);
             self.addresses.extend(list.online.iter().map(|replica| replica.address.clone()));
@@ -140,7 +147,7 @@ impl Policy {
 
     /// Relies on the replicas' reports alone, because WAIT does not work.
     pub(super) fn stop_waiting(&mut self, now: Instant) {
-        self.awaited = 0;
+        (self.awaited, self.cannot_wait) = (0, true);
         self.end_trial(None, now);
     }
 
@@ -156,6 +163,7 @@ impl Policy {
     /// Records how many replicas have confirmed a trial promptly, or `None` if WAIT has failed. Returns whether more are awaited now.
     pub(super) fn end_trial(&mut self, confirmed: Option<usize>, now: Instant) -> bool {
         if confirmed.is_some() {
+            self.cannot_wait = false;
             self.trial_backoff.reset();
         }
         self.next_trial = Some(now + self.trial_backoff.next());
@@ -201,6 +209,28 @@ mod tests {
             let policy = listed(replicas, known);
             assert_eq!((policy.awaited, policy.is_overdue()), (awaited, is_overdue), "{replicas:?}");
         }
+    }
+
+    #[test]
+    fn a_replica_is_awaited_each_time_that_it_becomes_ready() {
+        let (mut policy, now) = (listed(&[], 0), Instant::now());
+        let awaited = [(0, 0), (9, 0), (9, 0), (9, 3), (9, 0), (0, 0), (9, 0)].map(|replica| {
+            policy.give_up(0);
+            policy.record_list(list(&[replica]), 0, now);
+            policy.awaited
+        });
+        assert_eq!(awaited, [0, 1, 0, 0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn after_wait_has_failed_a_new_replica_needs_a_trial() {
+        let (mut policy, now) = (listed(&[(9, 0)], 0), Instant::now());
+        policy.stop_waiting(now);
+        policy.record_list(list(&[(9, 0), (9, 0)]), 0, now);
+        assert_eq!(policy.awaited, 0);
+        assert!(policy.end_trial(Some(2), now));
+        policy.record_list(list(&[(9, 0), (9, 0), (9, 0)]), 0, now);
+        assert_eq!(policy.awaited, 3);
     }
 
     #[test]
