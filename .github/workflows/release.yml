@@ -83,6 +83,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - uses: ./.github/actions/rust
+      - uses: ./.github/actions/java
       - uses: actions/setup-node@v5
         with: { node-version: 26 }
       - uses: actions/setup-python@v6

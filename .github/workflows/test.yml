@@ -11,6 +11,8 @@ jobs:
       - uses: actions/checkout@v5
         with: { fetch-depth: 0 } # tests/compatibility reads the last release from the history
       - uses: ./.github/actions/rust
+      - uses: ./.github/actions/c
+      - uses: ./.github/actions/java
       - uses: actions/setup-node@v5
         with: { node-version: 26 }
       - uses: actions/setup-python@v6
