@@ -244,6 +244,33 @@ fn a_planned_failover_to_a_replica_that_was_slow_when_it_returned_undoes_no_repo
 }
 
 #[test]
+fn a_distant_replica_that_returns_fails_no_short_wait() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        server(1).stop(secs(5));
+        sell(&client).await.unwrap();
+        server(0).delay_replica(ms(400));
+        advance(secs(8)).await;
+        for _ in 0..10 {
+            release(&takes(2..=290, client.lock("b").wait(ms(300)).acquire()).await.unwrap()).await;
+            advance(ms(500)).await;
+        }
+    });
+}
+
+#[test]
+fn a_short_wait_needs_a_returned_replica_once_that_has_been_prompt() {
+    case(Sentinels, async || {
+        let client = running_client().await;
+        server(1).stop(secs(5));
+        sell(&client).await.unwrap();
+        advance(secs(8)).await;
+        server(0).cut_off();
+        assert_fails(Unavailable, client.lock("b").wait(ms(300)).acquire().await);
+    });
+}
+
+#[test]
 fn a_distant_replica_is_given_up_after_five_writes() {
     cases(REPLICATED, async || {
         let client = running_client().await;

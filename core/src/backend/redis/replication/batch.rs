@@ -210,7 +210,7 @@ impl Replication {
         }
     }
 
-    /// Tries the replicas that are not awaited, if that is due. No call waits for the outcome.
+    /// Tries the replicas that are new or not awaited, if that is due. No call waits for the outcome.
     pub(super) fn try_other_replicas(self: &Arc<Self>) {
         let Some(count) = self.state.locked().policy.start_trial(Instant::now()) else { return };
         let this = self.clone();
@@ -227,7 +227,7 @@ impl Replication {
 
     /// Counts how many of up to `most` replicas confirm promptly.
     async fn count_prompt_replicas(&self, most: usize) -> Result<usize, BackendError> {
-        let mut count = self.state.locked().policy.awaited;
+        let mut count = self.state.locked().policy.established();
         while count < most {
             let mut written = None;
             let confirmation = self.wait(&mut written, count + 1).await?;

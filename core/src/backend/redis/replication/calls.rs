@@ -173,7 +173,10 @@ impl Replication {
         let state = self.state.locked();
         let is_short_renewal = urgency.is_renewal && urgency.lease_ttl.is_some_and(|ttl| ttl < SHORT_TTL);
         let is_tolerated = state.policy.overdue_since.is_none_or(|since| since.elapsed() < SHORT_TTL_TOLERANCE);
-        state.is_vouched_for || !(state.is_cluster || self.has_sentinels()) || (is_short_renewal && is_tolerated)
+        state.is_vouched_for
+            || state.policy.lacks_only_newcomers(state.confirmed)
+            || !(state.is_cluster || self.has_sentinels())
+            || (is_short_renewal && is_tolerated)
     }
 }
 

@@ -3,6 +3,7 @@
 //! - **One WAIT covers a batch:** all writes that were answered before it. It has its own connection, because on the shared one it would
 //!   block every later call.
 //! - **All prompt replicas must confirm,** because any of them may be promoted. A slow one is given up, and tried again in the background.
+//! - **A replica that joins is awaited at once.** Until it has been prompt, a call with a short `wait` or TTL may go on without it.
 //! - **A missing replica may be down, or about to be promoted.** So calls go on without it only after the sentinels, or the cluster's other
 //!   primaries, have vouched for this primary. Behind a plain address, there is nobody to ask.
 //! - **A fixed `confirm_replicas`** uses the same batches, but gives no replica up.

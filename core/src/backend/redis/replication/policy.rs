@@ -22,6 +22,8 @@ const TRIAL_BACKOFF: Backoff = Backoff::from_millis(1000, 60_000);
 pub(super) struct Policy {
     /// How many replicas must confirm each write.
     pub awaited: usize,
+    /// How many of those have been prompt, or were in the first list. Read it with [`Policy::established`].
+    established: usize,
     /// How many must keep reporting to the primary. That includes those that are too slow to wait for.
     expected: usize,
     /// `confirm_replicas` has set `awaited`.
@@ -43,6 +45,7 @@ impl Policy {
     pub(super) fn new(confirm_replicas: Option<u32>) -> Policy {
         Policy {
             awaited: confirm_replicas.unwrap_or_default() as usize,
+            established: usize::MAX,
             expected: 0,
             is_fixed: confirm_replicas.is_some(),
             list: ReplicaList::default(),
@@ -59,13 +62,15 @@ impl Policy {
     /// Records the primary's replicas. `known` is how many it should have according to the sentinels.
     pub(super) fn record_list(&mut self, list: ReplicaList, known: usize, now: Instant) {
         if !self.is_fixed {
-            if self.listed_at.is_none() {
+            if self.has_list() {
+                self.established = self.established();
+            } else {
                 self.expected = list.online.len();
             }
-            // A replica that has just returned gets no trial first, because a rolling restart promotes it next.
-            let has_joined = list.ready().any(|replica| self.list.ready().all(|it| it.address != replica.address));
-            if has_joined && !self.cannot_wait {
-                self.awaited = self.awaited.max(list.ready().count());
+            // A replica that has just returned is awaited before its trial, because a rolling restart promotes it next.
+            let joined = list.ready().filter(|replica| self.list.ready().all(|it| it.address != replica.address));
+            if !self.cannot_wait {
+                self.awaited += joined.count().min(list.ready().count().saturating_sub(self.awaited));
             }
             self.expected = self.expected.max(list.reporting().count()).max(known);
             self.addresses.extend(list.online.iter().map(|replica| replica.address.clone()));
@@ -75,6 +80,16 @@ impl Policy {
 
     pub(super) fn has_list(&self) -> bool {
         self.listed_at.is_some()
+    }
+
+    /// How many of the awaited replicas are not newcomers, which may turn out to be too far away.
+    pub(super) fn established(&self) -> usize {
+        self.established.min(self.awaited)
+    }
+
+    /// Whether all replicas report, and only newcomers have not confirmed.
+    pub(super) fn lacks_only_newcomers(&self, confirmed: usize) -> bool {
+        (self.established()..self.awaited).contains(&confirmed) && !self.lacks_reports()
     }
 
     /// How many replicas were reporting in the latest list.
@@ -114,6 +129,9 @@ impl Policy {
     /// Records a complete batch. Returns whether that has given up a slow replica.
     pub(super) fn record_success(&mut self, was_prompt: bool) -> bool {
         self.overdue_since = None;
+        if was_prompt {
+            self.established = self.awaited;
+        }
         self.slow_batches = if was_prompt || self.is_fixed || self.awaited == 0 { 0 } else { self.slow_batches + 1 };
         let gives_up = self.slow_batches >= MAX_SLOW_BATCHES;
         if gives_up {
@@ -151,9 +169,9 @@ impl Policy {
         self.end_trial(None, now);
     }
 
-    /// Returns how many replicas to try a WAIT for in the background, if one reports that is not awaited.
+    /// Returns how many replicas to try a WAIT for in the background, if one reports that is not established.
     pub(super) fn start_trial(&mut self, now: Instant) -> Option<usize> {
-        let is_due = self.next_trial.is_none_or(|at| now >= at) && self.list.reporting().count() > self.awaited;
+        let is_due = self.next_trial.is_none_or(|at| now >= at) && self.reporting() > self.established();
         (is_due && !self.is_fixed).then(|| {
             self.next_trial = Some(now + TRIAL_BACKOFF.longest);
             self.list.reporting().count()
@@ -167,8 +185,8 @@ impl Policy {
             self.trial_backoff.reset();
         }
         self.next_trial = Some(now + self.trial_backoff.next());
-        let before = self.awaited;
-        self.awaited = before.max(confirmed.unwrap_or_default().min(self.expected));
+        let (before, confirmed) = (self.awaited, confirmed.unwrap_or_default().min(self.expected));
+        (self.awaited, self.established) = (before.max(confirmed), self.established().max(confirmed));
         self.awaited > before
     }
 
@@ -220,6 +238,14 @@ mod tests {
             policy.awaited
         });
         assert_eq!(awaited, [0, 1, 0, 0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn a_replica_that_joins_does_not_bring_back_a_slow_one() {
+        let mut policy = listed(&[(9, 0)], 0);
+        policy.give_up(0);
+        policy.record_list(list(&[(9, 0), (9, 0)]), 0, Instant::now());
+        assert_eq!((policy.awaited, policy.established()), (1, 0));
     }
 
     #[test]
