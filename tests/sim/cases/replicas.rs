@@ -245,12 +245,14 @@ fn a_planned_failover_to_a_replica_that_was_slow_when_it_returned_undoes_no_repo
 
 #[test]
 fn a_distant_replica_that_returns_fails_no_short_wait() {
-    cases(REPLICATED, async || {
+    case(Sentinels, async || {
         let client = running_client().await;
         server(1).stop(secs(5));
         sell(&client).await.unwrap();
         server(0).delay_replica(ms(400));
         advance(secs(8)).await;
+        // Real sentinels need up to a second to vouch for the primary.
+        (2..5).for_each(|sentinel| server(sentinel).freeze(FOREVER));
         for _ in 0..10 {
             release(&takes(2..=290, client.lock("b").wait(ms(300)).acquire()).await.unwrap()).await;
             advance(ms(500)).await;
@@ -283,6 +285,24 @@ fn a_distant_replica_is_given_up_after_five_writes() {
             advance(ms(200)).await;
         }
         assert_eq!(warned("too slow to wait for"), 1);
+    });
+}
+
+#[test]
+fn a_slow_replica_is_awaited_again_once_it_is_prompt() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        server(0).delay_replica(ms(70));
+        for _ in 0..5 {
+            pair(&client).await;
+        }
+        takes(4..=4, pair(&client)).await;
+        server(0).delay_replica(ms(20));
+        advance(secs(2)).await;
+        pair(&client).await;
+        advance(ms(100)).await;
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
     });
 }
 
