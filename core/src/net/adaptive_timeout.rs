@@ -37,6 +37,8 @@ pub(crate) struct AdaptiveTimeout {
     waits_out_stalls: bool,
     /// The shortest round trip on the current connection; 0 before the first connection.
     round_trip_us: AtomicU64,
+    /// How long the latest shared connection took to open.
+    login_us: AtomicU64,
     slow_calls: SlowCalls,
 }
 
@@ -47,6 +49,7 @@ impl AdaptiveTimeout {
             fixed: !settings.adaptive_timeout,
             waits_out_stalls: settings.waits_out_stalls(),
             round_trip_us: AtomicU64::new(0),
+            login_us: AtomicU64::new(0),
             slow_calls: SlowCalls::new(SINGLE_SERVER_TIMEOUT),
         }
     }
@@ -97,9 +100,15 @@ impl AdaptiveTimeout {
         }
     }
 
-    /// How long opening a further connection may take.
+    /// How long opening a further connection may take. Its login is probably as slow as that of the shared one.
     pub(crate) fn for_dedicated_connection(&self) -> Duration {
-        self.connect().max(FIRST_CONNECT_TIMEOUT)
+        let login = Duration::from_micros(if self.fixed { 0 } else { self.login_us.load(Ordering::Relaxed) });
+        self.connect().max(FIRST_CONNECT_TIMEOUT).max(2 * login)
+    }
+
+    /// Sets how long the shared connection has taken to open.
+    pub(crate) fn set_login(&self, time: Duration) {
+        self.login_us.store(micros(time), Ordering::Relaxed);
     }
 
     /// How long connecting may take before requests stop waiting for it.

@@ -129,6 +129,19 @@ fn a_server_or_proxy_without_wait_keeps_working() {
 }
 
 #[test]
+fn a_slow_login_does_not_stop_the_wait() {
+    let primary = Server::start();
+    let _replica = primary.replica();
+    let proxy = primary.proxy();
+    proxy.delay_logins(ms(1500));
+    let client = Client::new(proxy.url()).unwrap();
+    eventually("a grant has waited for the replica", || {
+        assert!(client.lock("a").wait(HANG_LIMIT).acquire().unwrap().release().unwrap());
+        waits(&primary) > 0
+    });
+}
+
+#[test]
 fn a_slot_in_migration_does_not_stop_the_wait() {
     let cluster = Cluster::start(3, 1, &[]);
     let options = quorlock::ClientOptions { confirm_replicas: Some(1), ..Default::default() };

@@ -116,7 +116,9 @@ impl Inner {
     async fn dial_and_identify(&self) -> Result<Identified, BackendError> {
         let mut retries = 0;
         loop {
+            let began = Instant::now();
             let mut connected = self.route.dial().await?;
+            self.timeouts.set_login(began.elapsed());
             if !self.guard.must_identify_first() && !self.route.sentinels.lack_failover_time() {
                 return Ok((connected, None));
             }
