@@ -83,6 +83,20 @@ fn concurrent_writes_share_their_wait() {
 }
 
 #[test]
+fn a_new_client_opens_its_connection_for_wait_before_it_gets_the_lock() {
+    cases(REPLICATED, async || {
+        let (holder, waiter) = (running_client().await, client().await);
+        let (lease, lock) = (holder.lock("b").acquire().await.unwrap(), waiter.lock("b"));
+        let waiting = waiter.spawn(async move { lock.acquire().await });
+        advance(ms(500)).await;
+        let before = server(0).connections();
+        release(&lease).await;
+        let _lease = waiting.await.unwrap();
+        assert_eq!(server(0).connections(), before);
+    });
+}
+
+#[test]
 fn a_frozen_replica_delays_calls_once_and_is_awaited_again() {
     cases(REPLICATED, async || {
         let client = running_client().await;

@@ -23,18 +23,30 @@ type Outcome = oneshot::Receiver<Result<(), BackendError>>;
 impl Replication {
     /// Call this before a write is sent. If the list of replicas is old, it is read in the same round trip.
     pub(crate) fn refresh(self: &Arc<Self>, now: Instant) {
+        if self.has_sentinels() {
+            self.expect_wait();
+        }
+        self.list_if_old(now);
+    }
+
+    /// Prepares for a write that will need WAIT. Otherwise a granted lock would be unused during the login of that connection.
+    pub(crate) fn expect_wait(self: &Arc<Self>) {
+        if !std::mem::replace(&mut self.state.locked().expects_wait, true) {
+            self.connect_early();
+        }
+    }
+
+    /// Opens the connection for WAIT, if that is expected and there are replicas.
+    pub(super) fn connect_early(self: &Arc<Self>) {
         let mut state = self.state.locked();
-        if !std::mem::replace(&mut state.has_written, true) && self.route.sentinels.known_replicas() > 0 {
-            // The connection for WAIT is opened beside the first write.
-            state.is_running = true;
+        let has_replicas = state.policy.reporting() > 0 || self.route.sentinels.known_replicas() > 0;
+        if state.expects_wait && has_replicas && !std::mem::replace(&mut state.is_running, true) {
             let this = self.clone();
             self.route.process.spawn(async move {
                 this.connect().await.into_iter().for_each(|connection| connection.return_to_pool());
                 this.run_batches().await;
             });
         }
-        drop(state);
-        self.list_if_old(now);
     }
 
     /// Keeps the list current while the sentinels know a replica that is not awaited, so that it is awaited as soon as it returns.

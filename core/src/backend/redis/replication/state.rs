@@ -47,7 +47,8 @@ pub(super) struct State {
     pub waiters: Vec<Waiter>,
     /// Whether a task runs the batches.
     pub is_running: bool,
-    pub has_written: bool,
+    /// The client has found a lock taken, or has written under Sentinel.
+    pub expects_wait: bool,
     /// The key that is written before WAIT. The primary serves its cluster slot, as far as is known.
     pub key: Option<String>,
     /// How many replicas have confirmed the current batch.
@@ -81,7 +82,7 @@ impl Replication {
             lacks_list: false,
             waiters: Vec::new(),
             is_running: false,
-            has_written: false,
+            expects_wait: false,
             key: None,
             confirmed: 0,
             is_vouched_for: false,
@@ -105,6 +106,7 @@ impl Replication {
             (state.run_id, state.is_cluster) = ((!info.run_id.is_empty()).then(|| RunId::of(info)), info.is_cluster);
             drop(state);
             self.record(info, None, Instant::now());
+            self.connect_early();
         }
         self.end_listing();
     }

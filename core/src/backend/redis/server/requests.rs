@@ -306,8 +306,12 @@ impl Inner {
 
 /// Returns the primary's reply once the replicas have what `call` has written.
 async fn confirm(session: &Session, call: &Call, reply: Reply) -> Result<Reply, BackendError> {
-    let replication = session.health.replication.as_ref().filter(|_| call.needs_replicas && reply.is_success());
+    let replication = session.health.replication.as_ref().filter(|_| call.needs_replicas);
     let Some(replication) = replication else { return Ok(reply) };
+    if !reply.is_success() {
+        replication.expect_wait();
+        return Ok(reply);
+    }
     if call.is_poll {
         replication.refresh(Instant::now());
     }
