@@ -41,6 +41,24 @@ fn an_idle_client_leaves_a_node_that_is_cut_off_before_its_next_call() {
     });
 }
 
+/// The node grants the lock, and then rejects the write before WAIT, also on each new connection.
+#[test]
+fn a_cluster_that_goes_down_after_a_grant_does_not_hold_up_confirm_replicas() {
+    case(Cluster, async || {
+        let client = client_with(|it| it.confirm_replicas(1)).await;
+        release(&client.lock("b").acquire().await.unwrap()).await;
+        server(0).cut_off();
+        let lock = client.lock("b");
+        let cut = async {
+            advance(ms(2)).await;
+            Cluster.cut_off(0);
+        };
+        let (result, ()) = tokio::join!(takes(800..=1_900, lock.try_acquire()), cut);
+        let error = assert_fails(ErrorKind::Unavailable, result);
+        assert!(error.to_string().contains("granted, but only 0 of 1 replicas"), "{error}");
+    });
+}
+
 #[test]
 fn the_first_call_of_a_new_client_works_without_a_grace_period() {
     for (one_way, bounds) in [(1, 55..=70), (20, 820..=940), (50, 1_900..=2_150)] {

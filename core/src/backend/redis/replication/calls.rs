@@ -143,15 +143,16 @@ impl Replication {
         }
     }
 
-    /// Fails unless `confirm_replicas` replicas confirm in time. The time to open a connection does not count.
+    /// Fails unless `confirm_replicas` replicas confirm in time. The time to open one connection does not count.
     async fn await_strictly(&self, mut outcome: Outcome, urgency: Urgency) -> Result<(), BackendError> {
         let timeout = self.timeouts.for_request(urgency.lease_ttl, false).mul_f64(FIXED_FRACTION);
         let mut deadline = Instant::now() + timeout;
+        let latest = deadline + self.timeouts.for_dedicated_connection();
         while deadline > Instant::now() {
             if let Ok(result) = timeout_at(deadline, &mut outcome).await {
                 return result.unwrap_or_else(closed);
             }
-            deadline = self.state.locked().connected_at.unwrap_or_else(Instant::now) + timeout;
+            deadline = latest.min(self.state.locked().connected_at.unwrap_or_else(Instant::now) + timeout);
         }
         let mut state = self.state.locked();
         state.policy.overdue_since.get_or_insert_with(Instant::now);
