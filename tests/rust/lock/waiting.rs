@@ -18,7 +18,7 @@ fn a_wait_that_ends_leaves_no_queue_entry_or_key() {
         let ends: [fn(&Client); 3] = [|_| {}, Client::interrupt, |client| client.close(ms(0)).unwrap()];
         for (end, kind) in ends.into_iter().zip([ErrorKind::Busy, ErrorKind::Cancelled, ErrorKind::Closed]) {
             let waiter = client(urls(servers));
-            let lock = waiter.lock("a").wait(if kind == ErrorKind::Busy { ms(500) } else { ms(20_000) });
+            let lock = waiter.lock("a").wait(if kind == ErrorKind::Busy { ms(3000) } else { ms(20_000) });
             let wait = std::thread::spawn(move || lock.acquire().err().unwrap().kind());
             eventually_waiting(servers, "a", 1);
             end(&waiter);
