@@ -1,4 +1,4 @@
-"""`make mutants`: checks that the simulation finds each bug in mutants.toml. Arguments select the mutants whose names contain one of them.
+"""`make mutants`: checks that the simulation finds each bug in the folder `mutants`. Arguments select the mutants whose names contain one of them.
 `--none ARGS` runs the simulation with these arguments and no mutant. `--check` only verifies that every edit still applies,
 and `--compiles` that the result compiles.
 
@@ -19,13 +19,14 @@ COPY = TARGET / "mutants"
 PROGRAM = TARGET / "sim/mutants"
 # How many seeds are searched for a mutant that its own seed no longer kills. A thousand take a few minutes.
 SEEDS = int(os.environ.get("MUTANT_SEEDS", "1000"))
-MUTANTS = tomllib.loads((ROOT / "tests/sim/mutants.toml").read_text())
+FILES = sorted((ROOT / "tests/sim/mutants").glob("*.toml"))
+MUTANTS = tomllib.loads("".join(file.read_text() for file in FILES))
 SWITCH = 'static MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("MUTANT").unwrap());'
 
 
 def edit(files, name, old, new):
     if (count := files[name].count(old)) != 1:
-        sys.exit(f"{name} has {old!r} {count} times, not once: update mutants.toml")
+        sys.exit(f"{name} has {old!r} {count} times, not once: update its mutant in tests/sim/mutants")
     files[name] = files[name].replace(old, new.replace("OLD", old))
 
 
@@ -131,7 +132,7 @@ def killed(name):
     elif simulate("", "play", str(seed)).returncode != 0:
         print(f"FAILED {name}: seed {seed} fails without it, too", flush=True)
     else:
-        hint = "" if seed == MUTANTS[name]["seed"] else " (record this seed in mutants.toml)"
+        hint = "" if seed == MUTANTS[name]["seed"] else " (record this seed in tests/sim/mutants)"
         print(f"ok {name}: killed by seed {seed}{hint}", flush=True)
         return True
     return False
