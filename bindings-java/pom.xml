@@ -5,7 +5,7 @@
 
   <groupId>quorlock</groupId>
   <artifactId>quorlock-parent</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <packaging>pom</packaging>
   <name>quorlock-parent</name>
   <description>Distributed locks with fencing tokens, fair waiting and automatic renewal</description>

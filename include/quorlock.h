@@ -45,11 +45,11 @@
 #include <stdint.h>
 
 /** The version of this header. quorlock_version() returns that of the library. */
-#define QUORLOCK_VERSION "0.2.0"
+#define QUORLOCK_VERSION "0.3.0"
 /** The major version, which increases with breaking changes. */
 #define QUORLOCK_VERSION_MAJOR 0
 /** The minor version. */
-#define QUORLOCK_VERSION_MINOR 2
+#define QUORLOCK_VERSION_MINOR 3
 /** The patch version. */
 #define QUORLOCK_VERSION_PATCH 0
 

@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>quorlock-conformance</artifactId>
   <description>Runs the scenarios in tests/conformance through the public Java API</description>

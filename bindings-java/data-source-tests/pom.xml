@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>data-source-tests</artifactId>
   <description>Tests the starter behind Druid, dynamic-datasource and ShardingSphere, whose dependencies conflict with Hibernate's</description>

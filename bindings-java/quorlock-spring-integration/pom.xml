@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>quorlock-spring-integration</artifactId>
   <name>quorlock-spring-integration</name>

@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>reactive-tests</artifactId>
   <description>Runs the manual's recipes for Reactor and Mutiny, and returns other libraries' futures from a body</description>

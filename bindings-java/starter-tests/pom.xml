@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>starter-tests</artifactId>
   <description>Tests the Spring Boot starter. The profile boot-3 selects Spring Boot 3.</description>

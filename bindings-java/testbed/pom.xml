@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>quorlock-testbed</artifactId>
   <description>Starts real servers for the test modules</description>

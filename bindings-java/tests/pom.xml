@@ -6,7 +6,7 @@
   <parent>
     <groupId>quorlock</groupId>
     <artifactId>quorlock-parent</artifactId>
-    <version>0.2.0</version>
+    <version>0.3.0</version>
   </parent>
   <artifactId>quorlock-tests</artifactId>
   <description>Tests of what only Java has: interrupts, futures, garbage collection, exits, class loaders and JDBC</description>

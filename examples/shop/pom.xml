@@ -16,7 +16,7 @@
     <dependency>
       <groupId>quorlock</groupId>
       <artifactId>quorlock-spring-boot-starter</artifactId>
-      <version>0.2.0</version>
+      <version>0.3.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

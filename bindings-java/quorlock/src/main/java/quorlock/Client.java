@@ -18,7 +18,7 @@ import org.jspecify.annotations.Nullable;
  * <p>Create one per process; it is thread-safe. It connects on first use, and reconnects automatically.
  */
 public final class Client implements AutoCloseable {
-    static final String VERSION = "0.2.0";
+    static final String VERSION = "0.3.0";
 
     private final Handle handle;
     private final List<String> addresses;
