@@ -90,8 +90,7 @@ fn a_new_client_observes_the_grace_period_without_sentinel_master() {
         advance(secs(10)).await;
         server(0).fail_over();
         let (start, new) = (Stopwatch::start(), client().await);
-        start.advance_to(3_995).await;
-        assert_fails(Unavailable, new.lock("b").try_acquire().await);
+        release(&start.ends_at(4_000..=4_100, new.lock("b").try_acquire()).await.unwrap().unwrap()).await;
         start.advance_to(6_000).await;
         assert!(client().await.lock("b").try_acquire().await.unwrap().is_some());
     });

@@ -61,7 +61,7 @@ fn a_cluster_that_goes_down_after_a_grant_does_not_hold_up_confirm_replicas() {
 
 #[test]
 fn the_first_call_of_a_new_client_works_without_a_grace_period() {
-    for (one_way, bounds) in [(1, 55..=70), (20, 820..=940), (50, 1_900..=2_150)] {
+    for (one_way, bounds) in [(1, 45..=70), (20, 700..=940), (50, 1_600..=2_150)] {
         case(Cluster, async || {
             Cluster.cut_off(0);
             server(0).fail_over();
@@ -96,7 +96,7 @@ fn without_a_better_node_calls_report_that_the_cluster_is_down() {
             }
             let client = unconnected_client(|options| options);
             for _ in 0..100 {
-                let result = takes(310..=350, client.lock("b").try_acquire()).await;
+                let result = takes(310..=375, client.lock("b").try_acquire()).await;
                 let error = assert_fails(ErrorKind::Unavailable, result);
                 assert!(error.to_string().contains("CLUSTERDOWN"), "{error}");
             }

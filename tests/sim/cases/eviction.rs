@@ -35,9 +35,9 @@ fn a_policy_that_evicts_keys_in_use_is_refused_until_it_is_corrected() {
 }
 
 #[test]
-fn a_first_acquire_that_is_sent_beside_info_is_refused_and_undone() {
+fn a_first_acquire_waits_for_info_and_is_refused() {
     cases(TOPOLOGIES, async || {
-        // A server that lacks the script answers NOSCRIPT, and INFO has been read before the second try.
+        // The server has the script, so an acquire that did not wait would run.
         release(&client().await.lock("a").acquire().await.unwrap()).await;
         set_policy("allkeys-lfu", 0);
         let client = unconnected_client(|it| it);

@@ -109,10 +109,7 @@ fn no_lock_is_granted_for_four_seconds_after_sentinels_announce_a_primary() {
         server(0).fail_over();
         let start = Stopwatch::start();
         let client = client_with(|it| it.ttl(secs(1))).await;
-        start.advance_to(3_995).await;
-        assert_fails(Unavailable, client.lock("a").try_acquire().await);
-        start.advance_to(4_010).await;
-        assert!(client.lock("a").try_acquire().await.unwrap().is_some());
+        assert!(start.ends_at(4_000..=4_020, client.lock("a").try_acquire()).await.unwrap().is_some());
     });
 }
 

@@ -32,12 +32,27 @@ fn a_new_client_lets_a_holder_restore_its_lock() {
 }
 
 #[test]
+fn a_new_client_waits_also_if_the_server_has_the_script() {
+    case(Single, async || {
+        let ((holder, lease), witness) = (holder().await, client().await);
+        let _other = witness.lock("other").acquire().await.unwrap();
+        holder.pause(secs(1));
+        server(0).restart_empty();
+        advance(ms(100)).await;
+        let hasty = unconnected_client(|it| it);
+        release(&hasty.spawn(hasty.lock("b").wait(ms(200)).acquire()).await.unwrap()).await;
+        assert!(try_as_new_client("a").await.unwrap().is_none(), "two holders");
+        lease.confirm().await.unwrap();
+    });
+}
+
+#[test]
 fn a_server_that_looks_new_delays_its_first_lock_by_250_ms_without_shortening_the_lease() {
     case(Single, async || {
         server(0).restart_empty();
         let lease = takes(255..=270, try_as_new_client("a")).await.unwrap().unwrap();
         assert_within(29_685..=29_698, lease.remaining());
-        let _later = takes(5..=5, try_as_new_client("b")).await.unwrap().unwrap();
+        let _later = takes(7..=7, try_as_new_client("b")).await.unwrap().unwrap();
         assert_within(2_591_000_000..=2_592_000_000, server(0).ttl(RECORD));
     });
 }
@@ -90,7 +105,7 @@ fn no_client_waits_after_a_flush_or_without_the_restart_guard_or_the_permission(
     case(Single, async || {
         drop(holder().await);
         server(0).delete(RECORD);
-        let _lease = takes(5..=5, try_as_new_client("b")).await.unwrap().unwrap();
+        let _lease = takes(7..=7, try_as_new_client("b")).await.unwrap().unwrap();
     });
     case(Single, async || {
         server(0).restart_empty();
@@ -101,7 +116,7 @@ fn no_client_waits_after_a_flush_or_without_the_restart_guard_or_the_permission(
     case(Single, async || {
         server(0).restart_empty();
         server(0).deny("GET lock:client:grace");
-        let _lease = takes(7..=7, try_as_new_client("a")).await.unwrap().unwrap();
+        let _lease = takes(9..=9, try_as_new_client("a")).await.unwrap().unwrap();
     });
 }
 

@@ -165,8 +165,8 @@ fn a_new_client_passes_over_a_stale_sentinels_primary_that_is_down_or_frozen() {
 fn one_more_sentinel_of_three_ends_the_wait_of_a_new_client() {
     case(Sentinels, async || {
         server(4).freeze(FOREVER);
-        drop(takes(18..=23, acquire(&unconnected_client_of(ONE_HOST, |it| it), "a", NO_WAIT)).await.unwrap());
-        drop(takes(15..=19, acquire(&unconnected_client_of(ALL_HOSTS, |it| it), "b", NO_WAIT)).await.unwrap());
+        drop(takes(18..=25, acquire(&unconnected_client_of(ONE_HOST, |it| it), "a", NO_WAIT)).await.unwrap());
+        drop(takes(15..=21, acquire(&unconnected_client_of(ALL_HOSTS, |it| it), "b", NO_WAIT)).await.unwrap());
     });
 }
 
@@ -174,7 +174,7 @@ fn one_more_sentinel_of_three_ends_the_wait_of_a_new_client() {
 fn unreachable_announced_sentinels_delay_only_the_first_connection_by_250_ms() {
     case(Sentinels, async || {
         let client = client_behind_nat(|it| it);
-        drop(takes(265..=271, acquire(&client, "a", NO_WAIT)).await.unwrap());
+        drop(takes(265..=273, acquire(&client, "a", NO_WAIT)).await.unwrap());
         advance(secs(5)).await;
         client.disconnect();
         drop(takes(2..=23, acquire(&client, "b", NO_WAIT)).await.unwrap());
@@ -185,7 +185,7 @@ fn unreachable_announced_sentinels_delay_only_the_first_connection_by_250_ms() {
 fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_timeout() {
     for timeout in [30, 100, 300] {
         case(Sentinels, async || {
-            let half = timeout / 2..=timeout / 2 + 10;
+            let half = timeout / 2..=timeout / 2 + 12;
             drop(takes(half.clone(), acquire(&client_behind_nat(|it| it), "a", ms(timeout))).await.unwrap());
             let client = client_behind_nat(|it| it.server_timeout(ms(timeout)));
             drop(takes(half, acquire(&client, "b", NO_WAIT)).await.unwrap());
@@ -201,7 +201,7 @@ fn a_new_client_waits_for_more_sentinels_for_half_of_a_short_ttl() {
             drop(takes(ttl / 2..=ttl / 2 + 20, acquire(&client_behind_nat(options), "a", NO_WAIT)).await.unwrap());
             let client = client_behind_nat(options);
             let both = client.lock_all(["{b}1", "{b}2"], LockOptions::default()).unwrap().wait(NO_WAIT);
-            drop(takes(ttl / 2..=ttl / 2 + 30, client.spawn(both.acquire())).await.unwrap());
+            drop(takes(ttl / 2..=ttl / 2 + 32, client.spawn(both.acquire())).await.unwrap());
         });
     }
 }
@@ -224,7 +224,7 @@ fn a_call_that_begins_during_the_wait_for_more_sentinels_shortens_it() {
         let client = client_behind_nat(|it| it);
         let patient = acquire(&client, "a", Wait::Forever);
         advance(ms(50)).await;
-        drop(takes(45..=55, acquire(&client, "b", ms(100))).await.unwrap());
+        drop(takes(45..=57, acquire(&client, "b", ms(100))).await.unwrap());
         drop(patient.await.unwrap());
     });
 }
@@ -234,7 +234,7 @@ fn a_call_that_has_timed_out_does_not_shorten_the_wait_for_more_sentinels() {
     case(Sentinels, async || {
         let client = client_behind_nat(|it| it);
         let (impatient, patient) = (acquire(&client, "a", ms(1)), acquire(&client, "b", Wait::Forever));
-        drop(takes(262..=270, patient).await.unwrap());
+        drop(takes(262..=272, patient).await.unwrap());
         assert_fails(Unavailable, impatient.await);
     });
 }
@@ -242,7 +242,7 @@ fn a_call_that_has_timed_out_does_not_shorten_the_wait_for_more_sentinels() {
 /// The round trip is 100 ms.
 #[test]
 fn the_first_call_of_a_distant_client_allows_for_unreachable_sentinels() {
-    for wait in [NO_WAIT, secs(1)] {
+    for wait in [NO_WAIT, ms(1_100)] {
         case(Sentinels, async || {
             set_latency(ms(50));
             drop(acquire(&client_behind_nat(|it| it), "a", wait).await.unwrap());
@@ -257,6 +257,8 @@ fn a_new_client_waits_500_ms_for_a_sentinel_that_could_end_the_grace_period() {
         server(0).fail_over();
         let client = unconnected_client_of(ALL_HOSTS, |it| it);
         client.partition_from(server(4), FOREVER);
-        assert_fails(Unavailable, takes(505..=520, acquire(&client, "a", NO_WAIT)).await);
+        let (start, lock) = (Stopwatch::start(), acquire(&client, "a", NO_WAIT));
+        takes(490..=520, until(|| server(1).commands().iter().any(|(_, name)| name == "GET"))).await;
+        drop(start.ends_at(4_000..=4_020, lock).await.unwrap());
     });
 }

@@ -37,9 +37,35 @@ fn the_grace_period_is_two_seconds_or_half_the_ttl() {
             let _other = client.lock("b").acquire().await.unwrap();
             advance(secs(2)).await;
             server(0).restart_empty();
-            assert_unavailable_until(Stopwatch::start(), grace, &client).await;
+            let lease = takes(grace..=grace + 20, client.lock("a").try_acquire()).await.unwrap().unwrap();
+            assert!(lease.remaining() > secs(ttl) * 9 / 10, "the wait has shortened the lease");
         });
     }
+}
+
+#[test]
+fn a_wait_that_ends_within_the_grace_period_names_it() {
+    case(Single, async || {
+        let (client, _lease) = holder().await;
+        advance(secs(2)).await;
+        server(0).restart_empty();
+        let error = takes(500..=505, client.lock("b").wait(ms(500)).acquire()).await.unwrap_err();
+        assert!(error.kind() == Unavailable && error.to_string().contains("grace period"), "{error}");
+    });
+}
+
+#[test]
+fn acquires_that_wait_for_a_grace_period_delay_no_other_call() {
+    case(Single, async || {
+        let (client, lease) = holder().await;
+        advance(secs(2)).await;
+        server(0).restart_empty();
+        advance(ms(50)).await;
+        let _waiting: Vec<_> = (0..600).map(|n| client.spawn(client.lock(n.to_string()).try_acquire())).collect();
+        advance(ms(50)).await;
+        takes(2..=10, client.inspect("a")).await.unwrap();
+        takes(2..=10, release(&lease)).await;
+    });
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod constants;
 mod decode;
 mod errors;
 mod factory;
+mod gate;
 mod info;
 mod link;
 #[cfg(feature = "memory")]

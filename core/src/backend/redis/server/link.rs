@@ -51,7 +51,7 @@ impl Server {
         self.0.start().run(call).await
     }
 
-    /// Follows an ASK redirect: sends the call once, preceded by ASKING.
+    /// Follows an ASK redirect: sends the call, preceded by ASKING.
     pub(crate) async fn call_asking(&self, call: &Call) -> Result<Reply, BackendError> {
         self.0.start().run_asking(call).await
     }

@@ -12,16 +12,16 @@
 
 mod delivery;
 mod demotion;
+mod evictions;
 mod examine;
-mod grace;
-mod grace_state;
+mod grace_record;
 mod link;
 mod ordering;
 mod reauth;
 mod reconnect;
 mod recovery;
 mod requests;
+mod sending;
 mod state;
-mod suitable;
 
 pub(super) use link::Server;

@@ -4,6 +4,7 @@ use super::state::{Inner, Session};
 use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
 use crate::backend::redis::{
     errors::send_command,
+    gate::Fact,
     info::Info,
     restart_guard::{CHANGED_URL, Identification},
     script::Call,
@@ -268,15 +269,19 @@ impl Inner {
         }
     }
 
-    /// Identifies the server beside the first calls, unless it is `known` already, and starts to follow its replicas.
-    async fn identify(&self, session: &Session, known: Option<Info>) -> Option<Info> {
-        let mut info = known;
-        if info.is_none() {
-            let standing = self.guard.identify(&session.connection, &self.route, self.address()).await;
-            info = standing.ok().map(|standing| self.on_identified(standing));
-            self.notify_observer();
-        }
-        session.health.replication.iter().for_each(|replication| replication.start(info.as_ref()));
+    /// Identifies the server unless it is `known` already, and starts to follow its replicas. Only calls that need not ask the gate
+    /// are sent meanwhile.
+    async fn identify(&self, session: &Session, known: Option<Info>) -> Result<Info, BackendError> {
+        let info = match known {
+            Some(info) => Ok(info),
+            None => {
+                let standing = self.guard.identify(&session.connection, &self.route, self.address()).await;
+                let info = standing.map(|standing| self.on_identified(standing));
+                self.notify_observer();
+                info
+            }
+        };
+        session.health.replication.iter().for_each(|replication| replication.start(info.as_ref().ok()));
         info
     }
 
@@ -305,12 +310,12 @@ impl Inner {
             self.guard.on_failover();
         }
         let mut tasks = Vec::new();
-        let info = standing.map(|standing| self.on_identified(standing));
+        let mut info = standing.map(|standing| self.on_identified(standing));
+        let has_to_read = info.is_none() || self.keeps_grace_record();
+        self.guard.gate.report(if has_to_read { Fact::RecordInDoubt } else { Fact::RecordShowsNoGrace });
         let (inner, current) = (self.clone(), session.clone());
         tasks.push(self.process.executor.spawn(async move {
-            let (info, stored) =
-                tokio::join!(biased; inner.identify(&current, info), inner.read_plain_record(&current));
-            inner.keep_grace_record(&current, info, stored).await;
+            inner.follow_record(&current, || inner.identify(&current, info.take())).await;
         }));
         let (inner, connection, generation) = (self.clone(), session.connection.clone(), session.generation);
         let mut registering = Box::pin(async move {

@@ -1,7 +1,7 @@
 //! The restart guard's work on a connection: finding out when a restarted server accepts writes, and keeping its roster.
 
 use super::state::{Inner, Session};
-use crate::backend::redis::{connection::HANDSHAKE_TIMEOUT, script::Call};
+use crate::backend::redis::{connection::HANDSHAKE_TIMEOUT, gate::Gate, script::Call};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -14,10 +14,10 @@ impl Inner {
     pub(super) async fn run_restart_guard(&self, Session { connection, health, .. }: &Session) {
         let grace = async {
             loop {
-                self.guard.wait_for_pending_grace().await;
+                self.guard.gate.until(Gate::awaits_write).await;
                 let late = self.await_writes(connection).await;
                 self.guard.on_writable(late);
-                health.grace.on_restart();
+                self.lengthen_recorded_grace(&health.record);
             }
         };
         tokio::select! {

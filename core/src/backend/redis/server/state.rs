@@ -1,6 +1,6 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
-use super::{demotion::Demotion, grace_state::Grace, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
+use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
 use crate::backend::interface::Observer;
 use crate::backend::redis::connection::primary::ServerId;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
@@ -68,8 +68,19 @@ pub(super) struct Inner {
 pub(super) struct Session {
     pub connection: MultiplexedConnection,
     pub generation: u64,
-    opened: Instant,
+    pub opened: Instant,
     pub health: Arc<Health>,
+}
+
+/// What one connection knows about the [record](super::grace_record) of its server's grace period.
+#[derive(Default)]
+pub(super) struct KnownRecord {
+    /// The key and the value that it had last.
+    pub last: Option<(String, String)>,
+    /// It was found with another value since.
+    pub has_changed: bool,
+    /// This client has seen a restart or a failover, which the record does not show yet.
+    pub lacks_restart: bool,
 }
 
 #[derive(Default)]
@@ -86,7 +97,7 @@ pub(super) struct Health {
     abandoned: AtomicBool,
     pub abandon: Notify,
     _reservation: Option<Arc<()>>,
-    pub grace: Grace,
+    pub record: Mutex<KnownRecord>,
     /// `None` if the client never waits for replicas.
     pub replication: Option<Arc<Replication>>,
 }
@@ -192,6 +203,7 @@ impl Inner {
             is_current
         });
         if was_current {
+            self.guard.gate.wake();
             self.notify_observer();
         }
     }
@@ -257,6 +269,10 @@ impl Inner {
     /// Returns the session for a call, or why there is none. Returns `None` while connecting.
     pub(super) fn ready(&self) -> Option<Result<Session, BackendError>> {
         self.supervisor.ready().map(|ready| ready.and_then(Session::if_responsive))
+    }
+
+    pub(super) fn is_current(&self, session: &Session) -> bool {
+        self.supervisor.current().is_some_and(|live| live.generation == session.generation)
     }
 
     /// Whether a call would be sent now, or could wait for a connection.
