@@ -6,12 +6,16 @@ pub(crate) fn hash_tag(key: &str) -> Option<&str> {
     Some(tag).filter(|tag| !tag.is_empty())
 }
 
-/// Returns the key's slot in a cluster.
-pub(crate) fn hash_slot(key: impl AsRef<[u8]>) -> u16 {
-    let key = key.as_ref();
+/// The key's hash tag, or the whole key if it has none.
+pub(crate) fn hashed_part(key: &[u8]) -> &[u8] {
     let after_brace = key.iter().position(|byte| *byte == b'{').map(|at| &key[at + 1..]);
     let tag = after_brace.and_then(|rest| Some(&rest[..rest.iter().position(|byte| *byte == b'}')?]));
-    crc16(tag.filter(|tag| !tag.is_empty()).unwrap_or(key)) % 16384
+    tag.filter(|tag| !tag.is_empty()).unwrap_or(key)
+}
+
+/// Returns the key's slot in a cluster.
+pub(crate) fn hash_slot(key: impl AsRef<[u8]>) -> u16 {
+    crc16(hashed_part(key.as_ref())) % 16384
 }
 
 const POLYNOMIAL: u16 = 0x1021;

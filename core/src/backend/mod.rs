@@ -4,6 +4,7 @@ pub(crate) mod atomic;
 pub(crate) mod binary_key;
 pub(crate) mod capability;
 pub(crate) mod checks;
+pub(crate) mod command_keys;
 pub(crate) mod connect;
 #[cfg(feature = "_stores")]
 mod database;

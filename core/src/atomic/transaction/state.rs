@@ -1,9 +1,9 @@
 //! The attempts of a transaction: their backoff, the keys that they watch, and their commit.
 
-use super::commands::keys_read;
 use super::key_queues::KeyTurns;
 use crate::atomic::handle::{LocalState, backend, to_error};
 use crate::backend::atomic::{Command, CommitReply, TransactionConnection, UpdateError};
+use crate::backend::command_keys::keys_read;
 use crate::backend::value::Value;
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_handle::ContextRef;

@@ -30,6 +30,8 @@ pub(crate) struct Info {
     pub replicas: ReplicaList,
     /// `master`, `slave` or `sentinel`; empty if the server does not report it.
     pub role: String,
+    /// What the server claims to be, such as `standalone`; empty if it does not say.
+    pub mode: String,
     pub is_cluster: bool,
     /// A lower bound, because the server reports whole seconds.
     pub uptime: Duration,
@@ -191,6 +193,7 @@ fn parse(reply: &str) -> Info {
         follows_primary: field("master_link_status") == "up",
         replicas: ReplicaList::parse(reply),
         time: Duration::from_micros(field("server_time_usec").parse().unwrap_or_default()),
+        mode: facts.text("redis_mode").unwrap_or_else(|_| field("server_mode")),
         is_cluster: reply.contains("_mode:cluster"),
         role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
         uptime: Duration::from_secs(uptime.saturating_sub(1)),

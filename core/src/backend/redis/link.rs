@@ -1,6 +1,7 @@
 //! The interface between the Redis backend and what carries its calls: one server, or a cluster.
 
 use super::connection::dedicated::DedicatedConnection;
+use super::layout::Layout;
 use super::replication::Replication;
 use super::reply::Reply;
 use super::script::Call;
@@ -10,8 +11,13 @@ use crate::error::backend::BackendError;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A dedicated connection, and the replicas that must confirm its writes.
-pub(crate) type Dedicated = (DedicatedConnection, Option<Arc<Replication>>);
+/// A dedicated connection, and what is known about its server.
+pub(crate) struct Dedicated {
+    pub connection: DedicatedConnection,
+    /// The replicas that must confirm its writes.
+    pub replication: Option<Arc<Replication>>,
+    pub layout: Layout,
+}
 
 /// Delivers calls to the server that has their keys. The defaults suit a server that has all keys.
 pub(crate) trait Link: Connection {
@@ -27,9 +33,7 @@ pub(crate) trait Link: Connection {
         false
     }
     /// Whether one call can cover all of `keys`, as far as is known.
-    fn allows_multi_lock(&self, _keys: &[&str]) -> bool {
-        true
-    }
+    fn allows_multi_lock(&self, keys: &[&str]) -> bool;
     /// Lists the keys that start with `prefix`.
     fn scan(&self, prefix: String) -> Response<Scanned>;
     fn is_closed(&self) -> bool;

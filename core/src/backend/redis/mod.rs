@@ -13,6 +13,7 @@ mod errors;
 mod factory;
 mod gate;
 mod info;
+mod layout;
 mod link;
 #[cfg(feature = "memory")]
 pub(crate) mod memory;

@@ -85,7 +85,10 @@ impl Link for Cluster {
     }
 
     fn allows_multi_lock(&self, keys: &[&str]) -> bool {
-        self.0.table().is_empty() || keys.iter().map(hash_slot).collect::<HashSet<_>>().len() < 2
+        if self.0.table().is_empty() {
+            return self.0.owner(None).server.allows_multi_lock(keys);
+        }
+        keys.iter().map(hash_slot).collect::<HashSet<_>>().len() < 2
     }
 
     fn scan(&self, prefix: String) -> Response<Scanned> {

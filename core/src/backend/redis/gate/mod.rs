@@ -5,6 +5,7 @@
 //!
 //! | What is known | Verdict |
 //! |---|---|
+//! | The server may be a sharding proxy, and the call needs one machine | Refuse. Any call with keys of several hash tags asks for this. |
 //! | The server is not identified, or is unsuitable | Wait while it is being read, for one request timeout at most. Then refuse. |
 //! | It is guarded, with `restart_guard` set | Refuse. |
 //! | It rejects writes, as a replica or while loading | Refuse. |

@@ -1,5 +1,6 @@
 //! [`Gate`]: facts go in, and decisions come out.
 
+use crate::backend::redis::layout::{Layout, cross_shard_error};
 use crate::error::backend::BackendError;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,6 +25,7 @@ pub(crate) struct ServerTraits {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fact {
     Identified(ServerTraits),
+    Classified(Layout),
     /// The server could not be identified for the time being.
     NotIdentified(BackendError),
     /// This client has seen the server restart or replace another. The grace period begins when it accepts a write.
@@ -53,6 +55,8 @@ pub(crate) struct GateRequest {
     /// The TTL of the lease that it may start. Without one, it ignores grace periods.
     pub lease_ttl: Option<Duration>,
     pub needs_safe_server: bool,
+    /// Its keys may be on different servers of a sharding proxy.
+    pub needs_one_machine: bool,
     /// When it first asked.
     pub asked: Instant,
     /// When a server that has still not answered counts as silent.
@@ -94,6 +98,7 @@ pub(crate) struct Gate {
     /// False with `restart_guard` off. The client then accepts any server, and ignores its record.
     is_enforced: bool,
     traits: Result<ServerTraits, BackendError>,
+    layout: Option<Layout>,
     restart: Restart,
     announcement_ends: Option<Instant>,
     guard_ends: Option<Instant>,
@@ -104,7 +109,8 @@ impl Gate {
     pub(crate) fn new(is_enforced: bool) -> Gate {
         Gate {
             is_enforced,
-            traits: Err(BackendError::not_sent("the server does not answer INFO")),
+            traits: Err(not_identified()),
+            layout: None,
             restart: Restart::NoneSeen,
             announcement_ends: None,
             guard_ends: None,
@@ -115,6 +121,7 @@ impl Gate {
     pub(crate) fn learn(&mut self, fact: Fact, now: Instant) {
         match fact {
             Fact::Identified(traits) => self.traits = Ok(traits),
+            Fact::Classified(layout) => self.layout = Some(layout),
             Fact::NotIdentified(error) if self.traits.is_err() => self.traits = Err(not_sent(error)),
             Fact::NotIdentified(_) => {}
             Fact::Restarted => self.restart = Restart::Probing,
@@ -130,6 +137,9 @@ impl Gate {
     }
 
     pub(crate) fn decide(&self, request: &GateRequest, now: Instant) -> Decision {
+        if request.needs_one_machine && self.layout == Some(Layout::Proxy) {
+            return Decision::Refuse(cross_shard_error());
+        }
         if let Some(objection) = self.objection(request) {
             let may_change = self.record == Record::Reading && now < request.reply_due;
             return if may_change { Decision::WaitUntil(request.reply_due) } else { Decision::Refuse(objection) };
@@ -173,6 +183,8 @@ impl Gate {
     /// Why the server cannot take `request` at any time, as far as is known.
     fn objection(&self, request: &GateRequest) -> Option<BackendError> {
         match &self.traits {
+            Err(error) if request.needs_one_machine => Some(error.clone()),
+            Ok(_) if request.needs_one_machine && self.layout.is_none() => Some(not_identified()),
             _ if !(request.needs_safe_server && self.is_enforced) => None,
             Ok(traits) => traits.flaw.as_ref().map(BackendError::refused),
             Err(error) => Some(error.clone()),
@@ -187,6 +199,10 @@ impl Gate {
     /// The error with which the server rejects writes.
     pub(crate) fn write_error(&self) -> Option<&BackendError> {
         if let Restart::Unwritable(error) = &self.restart { Some(error) } else { None }
+    }
+
+    pub(crate) fn layout(&self) -> Option<Layout> {
+        self.layout
     }
 
     pub(crate) fn evicts(&self) -> bool {
@@ -208,6 +224,10 @@ impl GateRequest {
 /// The error of another request, for one that it keeps from being sent.
 fn not_sent(error: BackendError) -> BackendError {
     BackendError { maybe_applied: false, script_aborted: false, ..error }
+}
+
+fn not_identified() -> BackendError {
+    BackendError::not_sent("the server does not answer INFO")
 }
 
 fn in_grace_period() -> BackendError {

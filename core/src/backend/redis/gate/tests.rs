@@ -2,6 +2,7 @@
 
 use super::state::MAX_WAIT;
 use super::{Decision, Fact, GRACE_PERIOD, Gate, GateRequest, ServerTraits};
+use crate::backend::redis::layout::Layout;
 use crate::error::backend::BackendError;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -19,6 +20,7 @@ fn ms(ms: u64) -> Duration {
 #[derive(Debug, Clone, Default)]
 struct Latest {
     traits: Option<ServerTraits>,
+    layout: Option<Layout>,
     restart: Option<Fact>,
     record: Option<Fact>,
     is_announced: bool,
@@ -29,6 +31,7 @@ impl Latest {
     fn note(&mut self, fact: &Fact) {
         match fact {
             Fact::Identified(traits) => self.traits = Some(traits.clone()),
+            Fact::Classified(layout) => self.layout = Some(*layout),
             Fact::NotIdentified(_) => {}
             Fact::Restarted | Fact::WriteRejected(_) | Fact::Writable => self.restart = Some(fact.clone()),
             Fact::Announced { .. } => self.is_announced = true,
@@ -43,6 +46,10 @@ impl Latest {
     fn earliest_grant(&self, is_enforced: bool, request: &GateRequest, start: Instant) -> Option<Duration> {
         let is_suitable = self.traits.as_ref().is_some_and(|traits| traits.flaw.is_none());
         if is_enforced && request.needs_safe_server && !is_suitable {
+            return None;
+        }
+        let is_one_machine = self.traits.is_some() && self.layout.is_some_and(|layout| layout != Layout::Proxy);
+        if request.needs_one_machine && !is_one_machine {
             return None;
         }
         let Some(ttl) = request.lease_ttl else { return Some(Duration::ZERO) };
@@ -67,6 +74,9 @@ fn facts(start: Instant) -> Vec<Fact> {
     let error = |code: &str| BackendError { code: code.into(), ..BackendError::outcome_unknown(code) };
     let mut facts = vec![
         Fact::NotIdentified(error("BUSY")),
+        Fact::Classified(Layout::Standalone),
+        Fact::Classified(Layout::ClusterNode),
+        Fact::Classified(Layout::Proxy),
         Fact::Restarted,
         Fact::WriteRejected(error("LOADING")),
         Fact::Writable,
@@ -87,17 +97,15 @@ fn requests(asked: Instant) -> Vec<GateRequest> {
     let mut requests = Vec::new();
     for lease_ttl in [None, Some(ms(400)), Some(ms(30_000))] {
         for deadline in [None, Some(asked + ms(100)), Some(asked + ms(10_000))] {
-            for (needs_safe_server, prefers_refusal) in [(true, false), (true, true), (false, false), (false, true)] {
-                let reply_due = asked + TIMEOUT;
-                requests.push(GateRequest {
-                    lease_ttl,
-                    needs_safe_server,
-                    asked,
-                    reply_due,
-                    deadline,
-                    prefers_refusal,
-                });
-            }
+            requests.extend((0..8).map(|flags| GateRequest {
+                lease_ttl,
+                needs_safe_server: flags & 1 != 0,
+                needs_one_machine: flags & 2 != 0,
+                prefers_refusal: flags & 4 != 0,
+                asked,
+                reply_due: asked + TIMEOUT,
+                deadline,
+            }));
         }
     }
     requests

@@ -114,7 +114,10 @@ impl Server {
         }
         let reply = match (&command[0][..], &command[1..]) {
             // The server claims that it has never restarted, and that it has as many replicas as the client asks for.
-            (b"INFO", _) => Reply::text(format!("run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\n", u32::MAX)),
+            (b"INFO", _) => Reply::text(format!(
+                "run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\nredis_mode:standalone\n",
+                u32::MAX
+            )),
             (b"WAIT", [replicas, _]) => Reply::Int(commands::parse_int(replicas).unwrap_or_default()),
             _ => self.engine.run(lua, connection, command),
         };

@@ -9,7 +9,7 @@ use crate::backend::redis::checks::EVICTS;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
-use crate::backend::redis::{gate::Fact, suitability};
+use crate::backend::redis::{gate::Fact, layout::Layout, suitability};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk};
 use crate::net::url::Address;
@@ -61,6 +61,10 @@ impl RestartGuard {
         let info = async { Ok(info::confirm_cluster(self.read_info(connection).await?, connection).await) };
         let (info, roster, smaller): (Result<_, BackendError>, _, _) =
             tokio::join!(biased; info, roster, OptionFuture::from(smaller));
+        if !info.as_ref().is_err_and(is_inconclusive) {
+            let layout = Layout::of(info.as_ref().unwrap_or(&Info::default()), connection).await;
+            self.gate.report(Fact::Classified(layout));
+        }
         let info = match info {
             Ok(info) if !info.run_id.is_empty() => info,
             Ok(_) => return self.unidentified("the server does not report its uptime", server),

@@ -8,6 +8,8 @@ use crate::backend::redis::connection::Connector;
 use crate::backend::redis::info::RunId;
 use crate::backend::redis::sentinel::RESTORE_TIME;
 use crate::backend::redis::{
+    gate::Gate,
+    layout::Layout,
     link::{Dedicated, Link},
     reply::Reply,
     restart_guard::RestartGuard,
@@ -112,6 +114,10 @@ impl Link for Server {
     fn dedicated_connection(&self, _key: &str, fresh: bool, wait: Duration) -> Response<Dedicated> {
         let inner = self.0.start().clone();
         Box::pin(async move { inner.dedicated(fresh, wait).await })
+    }
+
+    fn allows_multi_lock(&self, _keys: &[&str]) -> bool {
+        self.0.guard.gate.read(Gate::layout) != Some(Layout::Proxy)
     }
 
     fn scan(&self, prefix: String) -> Response<Scanned> {

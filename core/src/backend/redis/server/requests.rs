@@ -2,7 +2,7 @@
 
 use super::state::{Inner, Session};
 use crate::backend::redis::errors::classify;
-use crate::backend::redis::{info, link::Dedicated, sentinel};
+use crate::backend::redis::{gate::Gate, info, layout::Layout, link::Dedicated, sentinel};
 use crate::backend::reply::Pong;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
@@ -62,13 +62,26 @@ impl Inner {
         }
     }
 
-    pub(super) async fn dedicated(&self, fresh: bool, wait: Duration) -> Result<Dedicated, BackendError> {
+    /// Waits for the shared connection, and until its server is identified.
+    pub(super) async fn identified_session(&self) -> Result<(Session, Layout), BackendError> {
         self.await_credentials().await;
-        // Fail early if the shared connection shows that the server is unreachable.
         let session = self.wait_for_session(Instant::now(), self.timeouts.connect()).await?;
+        let (gate, timeout) = (&self.guard.gate, self.timeouts.request());
+        if gate.read(Gate::layout).is_none() {
+            // An earlier attempt may have failed.
+            gate.request_reading();
+            self.process.timeout_at(Instant::now() + timeout, gate.until(|gate| gate.layout().is_some())).await;
+        }
+        let no_reply = || BackendError { maybe_applied: false, ..self.timeouts.no_reply_error(timeout) };
+        Ok((session, gate.read(Gate::layout).ok_or_else(no_reply)?))
+    }
+
+    pub(super) async fn dedicated(&self, fresh: bool, wait: Duration) -> Result<Dedicated, BackendError> {
+        // Fail early if the shared connection shows that the server is unreachable.
+        let (session, layout) = self.identified_session().await?;
         let dial = self.route.dial_dedicated_within(self.timeouts.for_dedicated_connection());
         let connection = self.pool.take(self.process, &self.timeouts, wait, fresh, dial).await?;
-        Ok((connection, session.health.replication.clone()))
+        Ok(Dedicated { connection, replication: session.health.replication.clone(), layout })
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {

@@ -4,7 +4,8 @@
 
 use super::state::{Inner, Session};
 use crate::backend::redis::errors::{Outcome, connection_lost};
-use crate::backend::redis::gate::{Decision, GateRequest};
+use crate::backend::redis::gate::{Decision, Gate, GateRequest};
+use crate::backend::redis::layout::Layout;
 use crate::backend::redis::{priority::Priority, reply::Reply, reply_shape::Shape, script::Call, sentinel};
 use crate::backend::supervisor::admission::Permit;
 use crate::error::backend::BackendError;
@@ -159,7 +160,9 @@ impl<'a> Sending<'a> {
     /// Returns `None` if the call need not ask the gate.
     fn gate_request(&mut self, session: &Session) -> Option<GateRequest> {
         let (server, call) = (self.server, self.call);
-        if call.new_lease_ttl.is_none() && !call.needs_safe_server {
+        let may_be_proxy = || server.guard.gate.read(Gate::layout).is_none_or(|layout| layout == Layout::Proxy);
+        let needs_one_machine = call.needs_one_machine || (call.at_most_once && may_be_proxy() && call.spans_shards());
+        if call.new_lease_ttl.is_none() && !call.needs_safe_server && !needs_one_machine {
             return None;
         }
         let is_first = self.first_asked_gate.is_none();
@@ -167,6 +170,7 @@ impl<'a> Sending<'a> {
         let request = GateRequest {
             lease_ttl: call.new_lease_ttl,
             needs_safe_server: call.needs_safe_server,
+            needs_one_machine,
             asked,
             reply_due: asked.max(session.opened) + self.timeout + self.allowance,
             deadline: call.urgency.deadline,
