@@ -208,6 +208,8 @@ pub(crate) trait Reconciliation {
     fn restore(&self, grant: Grant<'_>, ttl: Duration, restarted: bool) -> Response<bool>;
     /// Restores a waiter's queue entry in the background.
     fn requeue(&self, keys: &Keys, token: &str, ticket: i64, keep: Duration);
+    /// Creates the lock's keys again as they are, in the background, which marks them as recently used.
+    fn recreate(&self, grant: Grant<'_>);
     /// Replies `None` if the job's state is malformed.
     fn read_job(&self, keys: &JobKeys) -> Response<Option<JobState>>;
     /// Merges the tombstone of `state`, and its result if that has time left.
@@ -236,8 +238,11 @@ pub(crate) fn using<C, T: Send + 'static>(capability: Option<C>, send: impl FnOn
 pub(crate) trait Observer: Send + Sync {
     /// Delivers a notification from the backend at index `server`. `key` is the lock, if the backend names it.
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification);
-    /// A server has restarted, was replaced or has evicted keys, and may have lost locks.
+    /// A server has restarted, was replaced or has dropped keys that were in use, and may have lost locks.
     fn server_changed(&self);
+    /// A server is evicting keys, or soon will. The result checks every lock, at a steady rate. It also
+    /// [recreates](Reconciliation::recreate) them on the backend at the index `recreate_on`.
+    fn keep_locks_in_use(&self, recreate_on: Option<usize>) -> BoxFuture<'static, ()>;
     fn holds_leases(&self) -> bool;
     /// Counts the leases, including those that are being released, and the running blocks of drop-ins.
     fn lease_count(&self) -> u32;

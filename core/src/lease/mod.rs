@@ -11,6 +11,7 @@ mod client_config;
 pub(crate) mod client_handle;
 pub(crate) mod client_state;
 mod closing;
+mod eviction_checks;
 pub(crate) mod export;
 pub(crate) mod grant;
 pub(crate) mod handle;

@@ -2,9 +2,11 @@
 
 use super::acquiring::wakeups::Message;
 use super::client_state::ClientState;
+use super::eviction_checks;
 use super::holding::HeldLock;
 use crate::backend::{interface::Observer, keys, mode::Mode, reply::Notification, request::Release};
 use crate::runtime::sync::Locked;
+use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -25,6 +27,11 @@ impl Observer for ClientObserver {
         if client.plain_blocks.count() > 0 {
             client.process.spawn(async move { client.plain_blocks.check(&client).await });
         }
+    }
+
+    fn keep_locks_in_use(&self, recreate_on: Option<usize>) -> BoxFuture<'static, ()> {
+        let checks = self.client().map(|client| eviction_checks::check_all(client, recreate_on));
+        OptionFuture::from(checks).map(drop).boxed()
     }
 
     fn holds_leases(&self) -> bool {

@@ -21,6 +21,8 @@ use tokio::sync::Notify;
 pub(crate) struct Registry<L> {
     context: ClientContext,
     pub(super) recheck: RecheckSignal,
+    /// Held while the locks are being checked because a server evicts keys.
+    pub(super) eviction_checks: tokio::sync::Mutex<()>,
     pub lines: Lines,
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<Leases<L>>,
@@ -64,6 +66,7 @@ impl<L: Registered> Registry<L> {
         Registry {
             context,
             recheck: RecheckSignal::default(),
+            eviction_checks: Default::default(),
             lines: Lines::default(),
             wakeups: Arc::default(),
             leases: Mutex::new(Leases {

@@ -62,13 +62,6 @@ pub(super) async fn fetch(connection: &MultiplexedConnection) -> Result<Info, Ba
     read_sections(connection, &["server", "replication", "memory"]).await
 }
 
-/// Reads how many keys the server has evicted since its start, and how many tenths of its memory limit it uses.
-pub(super) async fn memory_pressure(connection: &MultiplexedConnection) -> Option<(u64, u64)> {
-    let facts = Facts(Ok(read_text(connection, &["stats", "memory"]).await.ok()?));
-    let (used, limit) = (facts.get::<u64>("used_memory").unwrap_or(0), facts.get::<u64>("maxmemory").unwrap_or(0));
-    Some((facts.get("evicted_keys").ok()?, used.checked_div(limit / 10).unwrap_or(0)))
-}
-
 /// Reads how often replicas have connected to the server since its start.
 pub(super) async fn replica_syncs(connection: &MultiplexedConnection) -> Option<u64> {
     let facts = Facts(Ok(read_text(connection, &["stats"]).await.ok()?));

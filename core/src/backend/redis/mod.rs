@@ -17,6 +17,7 @@ mod layout;
 mod link;
 #[cfg(feature = "memory")]
 pub(crate) mod memory;
+mod memory_use;
 mod operations;
 mod priority;
 mod rate_limiter;

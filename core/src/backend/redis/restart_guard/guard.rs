@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// What one client knows about one server's restarts and failovers.
 pub(crate) struct RestartGuard {
     /// The server's index among the client's servers.
-    pub(super) index: usize,
+    pub index: usize,
     pub(super) members: Arc<Members>,
     pub(super) prefix: String,
     pub(super) risks: Arc<Risks>,

@@ -1,30 +1,33 @@
 //! Keeps held locks from an LRU eviction.
 
 use super::state::{Inner, Session};
-use crate::backend::redis::{gate::Gate, info};
+use crate::backend::redis::gate::Gate;
+use crate::backend::redis::memory_use::{MemoryUse, Pressure};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 /// How often a client with leases looks for evictions. The server's LRU clock has this resolution.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
-/// A client with many leases waits this long for each, which bounds its checks to 1000 a second.
-const INTERVAL_PER_LEASE: Duration = Duration::from_millis(1);
 
 impl Inner {
     /// Makes the client check its leases whenever the server has evicted keys, or is filling up. That keeps their keys among the most
     /// recently used, and notifies the holder of a lock that is gone. Runs for as long as the connection is in use.
     pub(super) async fn watch_evictions(&self, session: &Session) {
-        let mut last_pressure = (0, 0);
+        let (mut last_pressure, mut due) = (Pressure::default(), Instant::now() + EVICTION_INTERVAL);
         loop {
             self.guard.gate.until(Gate::evicts).await;
-            sleep(EVICTION_INTERVAL.max(INTERVAL_PER_LEASE * self.client.lease_count())).await;
-            // A lost record makes the holders check too, once they may restore their locks.
+            sleep_until(due).await;
+            due = Instant::now() + EVICTION_INTERVAL;
+            // A lost record makes all holders check at once, as soon as they may restore their locks.
             if self.client.lease_count() > 0
-                && let Some(pressure) = info::memory_pressure(&session.connection).await
+                && let Some(memory) = MemoryUse::read(&session.connection).await
                 && !self.has_lost_record(session).await
-                && pressure != std::mem::replace(&mut last_pressure, pressure)
+                && memory.pressure != std::mem::replace(&mut last_pressure, memory.pressure)
             {
-                self.client.server_changed();
+                if memory.has_child_process {
+                    self.recreate_record(session).await;
+                }
+                self.client.keep_locks_in_use(memory.has_child_process.then_some(self.guard.index)).await;
             }
         }
     }

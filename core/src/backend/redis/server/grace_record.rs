@@ -8,9 +8,10 @@ use crate::backend::hash_tag::key_in_slot;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::errors::send_command;
 use crate::backend::redis::gate::{Fact, GRACE_PERIOD};
-use crate::backend::redis::info::{self, Info};
+use crate::backend::redis::info::Info;
+use crate::backend::redis::memory_use::MemoryUse;
 use crate::backend::redis::reply::{Reply, text};
-use crate::backend::redis::script::{Call, RECORD_GRACE};
+use crate::backend::redis::script::{Call, RECORD_GRACE, RECREATE};
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::options::Role;
@@ -153,6 +154,12 @@ impl Inner {
         Ok((key, stored))
     }
 
+    /// Marks the record as used on a server where reading it does not.
+    pub(super) async fn recreate_record(&self, session: &Session) {
+        let Some((key, _)) = session.health.record.locked().last.clone() else { return };
+        drop(send_command(session.connection.clone(), &Call::new(&RECREATE, [key]).with_source()).await);
+    }
+
     /// On a server that evicts keys, checks that the record is unchanged, which also keeps it in use. If it is not, locks may be gone too.
     pub(super) async fn has_lost_record(&self, session: &Session) -> bool {
         let Some((key, known)) = session.health.record.locked().last.clone() else { return false };
@@ -171,7 +178,7 @@ impl Inner {
 /// The grace period of a server that has no record.
 async fn grace_without_record(session: &Session, info: &Info) -> Duration {
     let has_evicted =
-        async { info::memory_pressure(&session.connection).await.is_some_and(|(evicted, _)| evicted > 0) };
+        async { MemoryUse::read(&session.connection).await.is_some_and(|it| it.pressure.evicted_keys > 0) };
     if info.eviction_policy.is_some() && has_evicted.await {
         GRACE_PERIOD
     } else if info.uptime <= JUST_STARTED {
