@@ -166,8 +166,12 @@ pub(crate) trait Connection: Send + Sync {
     fn awaits_late_reply(&self) -> bool {
         false
     }
-    /// When a restart or failover that may have lost locks was last noticed; 0 for never.
+    /// When a restart, failover or flush that may have lost locks was last noticed; 0 for never.
     fn restarted_at(&self) -> Moment {
+        Moment(0)
+    }
+    /// The same for a flush alone.
+    fn flushed_at(&self) -> Moment {
         Moment(0)
     }
     /// When the server may last have lost an extension; 0 for never. Unlike [`Connection::restarted_at`], it restores no lock.

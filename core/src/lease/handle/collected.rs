@@ -5,7 +5,7 @@ use crate::lease::{client_state::ClientState, holding::HeldLock};
 use crate::runtime::{PerProcess, events, owner_thread::OwnerThread, sync::Locked};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, atomic::Ordering};
 
 /// The first lock of each collected lease that is still held, by the address of the lease.
 static HELD: PerProcess<Mutex<BTreeMap<usize, Arc<HeldLock>>>> = PerProcess::new();
@@ -18,6 +18,7 @@ pub fn keep_collected<T: Borrow<Lease> + Send + Sync + 'static>(owner: Arc<T>) {
     if !lease.held() || !lease.lock.validity().renew {
         return lease.abandon();
     }
+    lease.locks().for_each(|lock| lock.is_collected.store(true, Ordering::Relaxed));
     let (lock, address) = (lease.first_lock().clone(), Arc::as_ptr(&owner).addr());
     events::warn!(
         name = %lock.name,

@@ -48,6 +48,8 @@ pub(crate) struct HeldLock {
     pub(super) transaction_steps: u64,
     /// Whether the lease is that of a job or an election, or may have been before its adoption.
     pub(in crate::lease) forbids_early_release: AtomicBool,
+    /// Whether a garbage collector has freed the program's handle.
+    pub(in crate::lease) is_collected: AtomicBool,
     /// Set in a lease's first lock once it is released after a claim. It counts the releases that have no result yet.
     pub(in crate::lease) early_releases: OnceLock<WaitGroup>,
 }
@@ -127,6 +129,7 @@ impl HeldLock {
             last_transaction: Mutex::default(),
             transaction_steps: client.process.transaction_steps.load(Ordering::Relaxed),
             forbids_early_release: AtomicBool::new(false),
+            is_collected: AtomicBool::new(false),
             early_releases: OnceLock::new(),
         });
         if let Some((replies, writing)) = pending {

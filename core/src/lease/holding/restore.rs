@@ -48,9 +48,12 @@ impl HeldLock {
     }
 
     /// Whether a client's only server has restarted since it last confirmed the lock. Otherwise a missing lock was taken away, and must
-    /// not be restored.
+    /// not be restored. A flush counts only if the program still has the lease, because tests flush to be rid of forgotten ones.
     fn only_server_restarted(&self) -> bool {
-        matches!(&self.client.backends[..], [only] if only.connection().restarted_at() > self.validity().confirmed_at)
+        let [only] = &self.client.backends[..] else { return false };
+        let restarted_at = only.connection().restarted_at();
+        restarted_at > self.validity().confirmed_at
+            && !(self.is_collected.load(Ordering::Relaxed) && restarted_at == only.connection().flushed_at())
     }
 
     /// Restores the lock after a restart, for a last write when the watchdog has stopped. The release must not have been sent yet.

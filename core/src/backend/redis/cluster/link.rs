@@ -191,6 +191,10 @@ impl Connection for Cluster {
         self.0.nodes().iter().map(|node| node.server.restarted_at()).max().unwrap_or(Moment(0))
     }
 
+    fn flushed_at(&self) -> Moment {
+        self.0.nodes().iter().map(|node| node.server.flushed_at()).max().unwrap_or(Moment(0))
+    }
+
     fn old_primary_in_use_for(&self) -> Duration {
         self.0.owner(None).server.old_primary_in_use_for()
     }

@@ -81,6 +81,8 @@ pub(crate) struct Connector {
     pub(super) resolver: HostResolver,
     pub(super) certificate_names: CertificateNames,
     pub on_message: OnMessage,
+    /// Called when the server reports a flush.
+    pub on_flush: Arc<dyn Fn() + Send + Sync>,
     pub pushes: Arc<Pushes>,
     /// The sentinel at this address has last answered without a login.
     pub is_open: AtomicBool,
@@ -99,7 +101,16 @@ impl std::ops::Deref for Connector {
 impl Connector {
     pub(crate) fn new(endpoint: Endpoint, on_message: OnMessage) -> Connector {
         let (resolver, certificate_names, pushes, is_open, is_awaited) = Default::default();
-        Connector { endpoint, resolver, certificate_names, on_message, pushes, is_open, is_awaited }
+        Connector {
+            endpoint,
+            resolver,
+            certificate_names,
+            on_message,
+            on_flush: Arc::new(|| ()),
+            pushes,
+            is_open,
+            is_awaited,
+        }
     }
 
     /// Returns a connector for another address, with the same TLS configuration and message handler.
@@ -108,6 +119,7 @@ impl Connector {
         let credentials = self.credentials.clone().filter(|_| address.has_same_login(&self.address));
         Connector {
             certificate_names: self.certificate_names.inherit(&self.address.location),
+            on_flush: self.on_flush.clone(),
             pushes: self.pushes.clone(),
             ..Connector::new(Endpoint { address, credentials, ..self.endpoint.clone() }, self.on_message.clone())
         }
@@ -201,7 +213,11 @@ impl Connector {
             AsyncConnectionConfig::new().set_response_timeout(None).set_pipeline_buffer_size(QUEUE_CAPACITY);
         if protocol != ProtocolVersion::RESP2 {
             let (on_message, pushes) = (self.on_message.clone(), self.pushes.clone());
+            let on_flush = self.on_flush.clone();
             config = config.set_push_sender(move |push: PushInfo| -> Result<(), Infallible> {
+                if push.kind == PushKind::Invalidate {
+                    on_flush();
+                }
                 if let (PushKind::Message, [Value::BulkString(channel), Value::BulkString(payload)]) =
                     (&push.kind, &push.data[..])
                 {

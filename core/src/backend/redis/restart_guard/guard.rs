@@ -25,6 +25,9 @@ pub(crate) struct RestartGuard {
     pub(super) risks: Arc<Risks>,
     pub gate: SharedGate,
     restarted_at: AtomicU64,
+    flushed_at: AtomicU64,
+    /// When the server reported a flush that may be of another database, or 0 once that is known.
+    flush_suspected_at: AtomicU64,
     is_cluster: AtomicBool,
     on_change: Arc<dyn Fn() + Send + Sync>,
     holders_notified: AtomicBool,
@@ -44,6 +47,8 @@ impl RestartGuard {
             members,
             prefix: settings.prefix.clone(),
             restarted_at: AtomicU64::new(0),
+            flushed_at: AtomicU64::new(0),
+            flush_suspected_at: AtomicU64::new(0),
             is_cluster: AtomicBool::new(false),
             on_change,
             holders_notified: AtomicBool::new(true),
@@ -60,6 +65,18 @@ impl RestartGuard {
     /// Lets holders restore the locks that they find missing.
     pub(crate) fn on_eviction(&self) {
         self.restarted_at.store(SystemClock.now().0, Ordering::Release);
+    }
+
+    /// The same until [`RestartGuard::settle_flush`], because a holder may find its lock missing before that.
+    pub(crate) fn suspect_flush(&self) {
+        self.flush_suspected_at.store(SystemClock.now().0, Ordering::Release);
+    }
+
+    pub(crate) fn settle_flush(&self, was_our_database: bool) {
+        if was_our_database {
+            self.flushed_at.store(SystemClock.now().0, Ordering::Release);
+        }
+        self.flush_suspected_at.store(0, Ordering::Release);
     }
 
     pub(super) fn record_restart(&self, fact: Fact) {
@@ -145,9 +162,13 @@ impl RestartGuard {
         }
     }
 
-    /// When a restart or a replacement was last noticed; 0 for never.
+    /// When a restart, a replacement or a flush was last noticed; 0 for never.
     pub(crate) fn restarted_at(&self) -> Moment {
-        Moment(self.restarted_at.load(Ordering::Acquire))
+        Moment(self.restarted_at.load(Ordering::Acquire)).max(self.flushed_at())
+    }
+
+    pub(crate) fn flushed_at(&self) -> Moment {
+        Moment(self.flushed_at.load(Ordering::Acquire).max(self.flush_suspected_at.load(Ordering::Acquire)))
     }
 
     /// Asks the gate. The sentinels and the member list keep their own times, which are looked up first.

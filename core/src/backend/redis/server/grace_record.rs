@@ -3,7 +3,7 @@
 //! One key for each server has its term, and the start and length of its grace period. A new connection reads it, and the gate holds
 //! acquires back meanwhile.
 
-use super::state::{Inner, KnownRecord, Session};
+use super::state::{Inner, KnownRecord, RecordNews, Session};
 use crate::backend::hash_tag::key_in_slot;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::errors::send_command;
@@ -23,6 +23,8 @@ use tokio::time::timeout;
 
 /// The grace period of a server that has just started without a record. It may be a new one, as in a test.
 const NEW_SERVER_GRACE_PERIOD: Duration = Duration::from_millis(250);
+/// The grace period after a flush. Holders are still connected then, and test suites flush before each test.
+const FLUSH_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// A server counts as just started if it reports an uptime of up to 3 s. [`Info::uptime`] is a second less.
 const JUST_STARTED: Duration = Duration::from_secs(2);
 /// A new connection renews the record after half of this time.
@@ -60,11 +62,8 @@ impl Inner {
     {
         let (gate, mut is_identified) = (&self.guard.gate, false);
         loop {
-            let (has_changed, saw_restart) = {
-                let mut known = session.health.record.locked();
-                (std::mem::take(&mut known.has_changed), std::mem::take(&mut known.lacks_restart))
-            };
-            if has_changed {
+            let news = std::mem::take(&mut session.health.record.locked().news);
+            if news.has_changed || news.may_be_flushed {
                 // The previous reading may have ended after the change.
                 gate.report(Fact::RecordInDoubt);
             }
@@ -74,13 +73,13 @@ impl Inner {
             };
             let (info, stored) = tokio::join!(biased; info, self.read_plain_record(session));
             is_identified |= info.is_ok();
-            let result = async { self.update_record(session, &info?, stored, saw_restart).await }.await;
-            if has_changed {
+            let result = async { self.update_record(session, &info?, stored, news).await }.await;
+            if news.has_changed {
                 self.client.server_changed();
             }
             match result {
                 // A client that has seen the restart has its own grace period.
-                Ok(left) if !left.is_zero() && !saw_restart => {
+                Ok(left) if !left.is_zero() && !news.saw_restart => {
                     gate.report(Fact::RecordShowsGrace);
                     // A holder that returns meanwhile makes it longer.
                     drop(timeout(left, gate.until_reading_requested()).await);
@@ -100,7 +99,7 @@ impl Inner {
     /// Makes other clients honour the grace period of a restart that this one has seen.
     pub(super) fn lengthen_recorded_grace(&self, known: &Mutex<KnownRecord>) {
         if self.keeps_grace_record() {
-            known.locked().lacks_restart = true;
+            known.locked().news.saw_restart = true;
             self.guard.gate.request_reading();
         }
     }
@@ -111,7 +110,7 @@ impl Inner {
         session: &Session,
         info: &Info,
         plain: Option<Stored>,
-        saw_restart: bool,
+        news: RecordNews,
     ) -> Result<Duration, BackendError> {
         if !self.keeps_grace_record() || info.run_id.is_empty() {
             return Ok(Duration::ZERO);
@@ -120,11 +119,13 @@ impl Inner {
             Some(stored) => (self.record_key(None), stored?),
             None => self.read_node_record(session).await?,
         };
-        let min = if saw_restart { GRACE_PERIOD } else { Duration::ZERO };
+        let was_flushed = news.may_be_flushed && self.settle_flush(session, stored.as_deref());
+        let after_flush = if was_flushed { FLUSH_GRACE_PERIOD } else { Duration::ZERO };
+        let min = if news.saw_restart { GRACE_PERIOD } else { after_flush };
         let (left, record) = match stored {
             Some(record) if min.is_zero() && is_over(&record, &info.term(), info.time) => (Duration::ZERO, record),
             _ => {
-                let if_missing = grace_without_record(session, info).await;
+                let if_missing = if was_flushed { after_flush } else { grace_without_record(session, info).await };
                 // Writing the record begins no grace period then, so acquires need not wait for that.
                 if stored.is_none() && if_missing.is_zero() && session.health.record.locked().last.is_none() {
                     self.guard.gate.report(Fact::RecordShowsNoGrace);
@@ -136,6 +137,7 @@ impl Inner {
         let previous = session.health.record.locked().last.replace((key.clone(), record));
         let previous = previous.filter(|(its_key, _)| *its_key == key).map(|(_, record)| record);
         if info.eviction_policy.is_some()
+            && !was_flushed
             && grace_began.is_some()
             && previous.is_some_and(|it| parse(&it).map(|(_, since, _)| since) != grace_began)
         {
@@ -143,6 +145,17 @@ impl Inner {
             self.guard.on_eviction();
         }
         Ok(left)
+    }
+
+    /// Returns whether the flush that the server has reported took the record with it. If so, holders restore their locks.
+    fn settle_flush(&self, session: &Session, stored: Option<&str>) -> bool {
+        let is_gone = session.health.record.locked().last.as_ref().is_some_and(|(_, known)| Some(&**known) != stored);
+        self.guard.settle_flush(is_gone);
+        if is_gone {
+            events::info!(server = %self.address(), "the database was flushed");
+            self.client.server_changed();
+        }
+        is_gone
     }
 
     /// Returns the key and the value of a cluster node's record, which is in one of its own slots.
@@ -168,7 +181,7 @@ impl Inner {
             Err(error) => error.redirect.is_some(),
         };
         if has_changed {
-            session.health.record.locked().has_changed = true;
+            session.health.record.locked().news.has_changed = true;
             self.guard.gate.doubt_record();
         }
         has_changed

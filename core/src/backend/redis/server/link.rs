@@ -27,16 +27,20 @@ use crate::net::url::Location;
 use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
 use futures_util::future::BoxFuture;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A member of a quorum, or a node of a cluster. It connects on first use, and closes when it is dropped.
 pub(crate) struct Server(Arc<Inner>);
 
 impl Server {
-    pub(crate) fn new(connector: Connector, setup: &Setup, guard: RestartGuard) -> Server {
-        Server(Arc::new(Inner::new(connector, setup, guard)))
+    pub(crate) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> Server {
+        Server(Arc::new_cyclic(|inner: &Weak<Inner>| {
+            let inner = inner.clone();
+            connector.on_flush = Arc::new(move || inner.upgrade().iter().for_each(|inner| inner.on_flush()));
+            Inner::new(connector, setup, guard)
+        }))
     }
 
     /// Starts connecting, if that has not happened yet.
@@ -182,6 +186,10 @@ impl Connection for Server {
 
     fn restarted_at(&self) -> Moment {
         self.0.guard.restarted_at()
+    }
+
+    fn flushed_at(&self) -> Moment {
+        self.0.guard.flushed_at()
     }
 
     fn old_primary_in_use_for(&self) -> Duration {

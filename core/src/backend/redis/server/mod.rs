@@ -14,6 +14,7 @@ mod delivery;
 mod demotion;
 mod evictions;
 mod examine;
+mod flushes;
 mod grace_record;
 mod link;
 mod ordering;

@@ -339,6 +339,10 @@ impl Inner {
         tasks.push(self.process.executor.spawn(async move { inner.follow_address(&current).await }));
         let (inner, current) = (self.clone(), session.clone());
         tasks.push(self.process.executor.spawn(async move { inner.watch_evictions(&current).await }));
+        if protocol != ProtocolVersion::RESP2 {
+            let (inner, current) = (self.clone(), session.clone());
+            tasks.push(self.process.executor.spawn(async move { inner.track_flushes(&current).await }));
+        }
         self.guard.notify_holders();
         self.notify_observer();
         let (inner, connection) = (self.clone(), session.connection.clone());

@@ -77,10 +77,18 @@ pub(super) struct Session {
 pub(super) struct KnownRecord {
     /// The key and the value that it had last.
     pub last: Option<(String, String)>,
-    /// It was found with another value since.
+    pub news: RecordNews,
+}
+
+/// What has happened since the record was last read.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RecordNews {
+    /// It was found with another value.
     pub has_changed: bool,
-    /// This client has seen a restart or a failover, which the record does not show yet.
-    pub lacks_restart: bool,
+    /// The server has reported a flush of one of its databases.
+    pub may_be_flushed: bool,
+    /// This client has seen a restart or a failover.
+    pub saw_restart: bool,
 }
 
 #[derive(Default)]
