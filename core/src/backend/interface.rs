@@ -127,6 +127,10 @@ pub(crate) trait Values {
     /// Stores a scheduled job's record if the token holds the lock, and replies whether it does. A server of a quorum stores it in any
     /// case, unless it has a later version.
     fn store_record(&self, request: &StoreRecord<'_>) -> Response<bool>;
+    /// Fails permanently if the server would evict `key` before `lifetime` has passed, unless it is used. `None` is a key without a TTL.
+    fn check_retention(&self, _key: &str, _lifetime: Option<Duration>) -> Response<()> {
+        Box::pin(async { Ok(()) })
+    }
     /// Deletes a key that is not a lock.
     fn delete(&self, key: &str) -> Response<()>;
 }

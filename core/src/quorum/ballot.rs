@@ -7,6 +7,7 @@ use crate::quorum::{context::ClientContext, in_flight::InFlight, per_server::Per
 use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A request that runs on all servers concurrently. Dropping the ballot stops waiting for the replies.
 pub(crate) struct Ballot<R> {
@@ -154,6 +155,16 @@ impl<R: Send + 'static> Ballot<R> {
             .with_attempts(1, context.clock.now().since(started))
             .with_outcome(if maybe_applied { Outcome::Unknown } else { Outcome::NotApplied })
     }
+}
+
+/// Refuses to start a job if most servers would evict `key`, which marks it as done, before `lifetime` has passed.
+pub(crate) async fn check_retention(context: &ClientContext, key: &str, lifetime: Duration) -> error::Result<()> {
+    let started = context.clock.now();
+    let mut ballot = Ballot::send(context, |backend| backend.check_retention(key, Some(lifetime)), |_| true);
+    if ballot.decide().await != Verdict::Yes {
+        return Err(ballot.error(context, "start", started).with_outcome(Outcome::NotApplied));
+    }
+    Ok(())
 }
 
 /// Deletes a key on at least a majority of the servers. `action` names the operation in an error.

@@ -34,6 +34,8 @@ pub(crate) trait Link: Connection {
     }
     /// Whether one call can cover all of `keys`, as far as is known.
     fn allows_multi_lock(&self, keys: &[&str]) -> bool;
+    /// See [`Values::check_retention`](crate::backend::interface::Values::check_retention).
+    fn check_retention(&self, key: &str, lifetime: Option<Duration>) -> Response<()>;
     /// Lists the keys that start with `prefix`.
     fn scan(&self, prefix: String) -> Response<Scanned>;
     fn is_closed(&self) -> bool;

@@ -15,6 +15,7 @@ use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::Event;
 use crate::options::{self, LockOptions};
 use crate::primitives::{completion, lock::Lock};
+use crate::quorum::ballot;
 use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, events};
 use std::sync::Arc;
@@ -108,7 +109,8 @@ impl RunOnce {
     /// As for [`Lock::acquire`], and:
     /// - [`Busy`](crate::ErrorKind::Busy): the wait expired while the job was running elsewhere, or had failed within
     ///   `retry_after`.
-    /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`].
+    /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`], or the server is a
+    ///   full cache that would evict the result within `keep`.
     /// - [`Invalid`](crate::ErrorKind::Invalid): the job has already run, but its result could not be stored.
     ///
     /// # Cancel safety
@@ -166,6 +168,12 @@ impl RunOnce {
             waiters.wake();
             lease.release_quietly().await;
             return Ok(Begun::Done(result));
+        }
+        if !self.keep.is_zero()
+            && let Err(error) = ballot::check_retention(client, &self.keys.result, self.keep).await
+        {
+            lease.release_quietly().await;
+            return Err(error);
         }
         if let Some(max_attempts) = self.max_attempts {
             let count =
@@ -253,7 +261,8 @@ impl RunOnce {
     /// # Errors
     /// Those of `body` and [`Lock::acquire`], and:
     /// - [`Busy`](crate::ErrorKind::Busy): the wait expired while the job was running elsewhere, or had failed within `retry_after`.
-    /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`].
+    /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`], or the server is a
+    ///   full cache that would evict the result within `keep`.
     /// - [`Invalid`](crate::ErrorKind::Invalid): the job has already run, but its result could not be stored.
     /// - [`Lost`](crate::ErrorKind::Lost): the lease ended before the result was stored. The job may run again.
     ///

@@ -201,6 +201,11 @@ impl Start<'_> {
         }
         // A majority may have included a server whose clock is ahead too.
         self.check_not_ahead(&snapshot)?;
+        if let Some(firing) = self.scheduler_firing() {
+            self.storage
+                .check_retention(self.client, Duration::from_millis(firing.schedule.time_to_next(self.tick)))
+                .await?;
+        }
         let others = prepare(self.retry.remaining_wait()).await?;
 
         let (tick, fence, mut state, now) = (self.tick, lease.fence(), snapshot.state, self.client.clock.now());

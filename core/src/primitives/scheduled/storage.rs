@@ -17,7 +17,7 @@ use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::options::{ClientSettings, Role};
 use crate::primitives::admin::inspect::{holder_id, inspect};
-use crate::quorum::ballot::Ballot;
+use crate::quorum::ballot::{self, Ballot};
 use crate::quorum::votes::Verdict;
 use crate::runtime::events;
 use futures_util::future::join_all;
@@ -74,6 +74,11 @@ impl Snapshot {
 }
 
 impl Storage {
+    /// Fails if the server would evict the record before the next tick, which comes `period` after this one.
+    pub(super) async fn check_retention(&self, client: &ClientState, period: Duration) -> Result<()> {
+        ballot::check_retention(client, &self.key, period.min(RETENTION)).await
+    }
+
     pub(super) fn new(name: &str, settings: &ClientSettings) -> Result<Storage> {
         Ok(Storage { lock: keys::for_lock(name, settings)?, key: keys::side_key(name, settings, RECORD_SUFFIX)? })
     }

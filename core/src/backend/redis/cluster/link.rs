@@ -91,6 +91,10 @@ impl Link for Cluster {
         keys.iter().map(hash_slot).collect::<HashSet<_>>().len() < 2
     }
 
+    fn check_retention(&self, key: &str, lifetime: Option<Duration>) -> Response<()> {
+        self.0.owner(Some(key)).server.check_retention(key, lifetime)
+    }
+
     fn scan(&self, prefix: String) -> Response<Scanned> {
         let (inner, timeout) = (self.0.clone(), self.timeout().max(FIRST_CONNECT_TIMEOUT));
         Box::pin(async move {

@@ -124,6 +124,11 @@ impl Link for Server {
         self.0.guard.gate.read(Gate::layout) != Some(Layout::Proxy)
     }
 
+    fn check_retention(&self, _key: &str, lifetime: Option<Duration>) -> Response<()> {
+        let inner = self.0.start().clone();
+        Box::pin(async move { inner.check_retention(lifetime).await })
+    }
+
     fn scan(&self, prefix: String) -> Response<Scanned> {
         let inner = self.0.start().clone();
         Box::pin(async move {

@@ -22,6 +22,7 @@ mod reauth;
 mod reconnect;
 mod recovery;
 mod requests;
+mod retention;
 mod sending;
 mod state;
 

@@ -9,6 +9,7 @@ use crate::backend::redis::{
     connection::Connector,
     errors::Outcome,
     info::RunId,
+    memory_use::MemoryUse,
     replication::Replication,
     restart_guard::{Identification, RestartGuard},
 };
@@ -57,6 +58,8 @@ pub(super) struct Inner {
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
     pub waiting_calls: WaitingCalls,
+    /// With the time when it was read. It stays locked during a reading, so that concurrent calls share that.
+    pub latest_memory_use: tokio::sync::Mutex<Option<(Instant, MemoryUse)>>,
     pub subscriptions: Arc<Subscriptions>,
     pub registration: Arc<Registration>,
     pub pool: Arc<Pool>,
@@ -168,6 +171,7 @@ impl Inner {
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
             waiting_calls: WaitingCalls::default(),
+            latest_memory_use: Default::default(),
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),
             pool,
