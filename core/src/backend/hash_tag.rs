@@ -7,7 +7,7 @@ pub(crate) fn hash_tag(key: &str) -> Option<&str> {
 }
 
 /// The key's hash tag, or the whole key if it has none.
-pub(crate) fn hashed_part(key: &[u8]) -> &[u8] {
+fn hashed_part(key: &[u8]) -> &[u8] {
     let after_brace = key.iter().position(|byte| *byte == b'{').map(|at| &key[at + 1..]);
     let tag = after_brace.and_then(|rest| Some(&rest[..rest.iter().position(|byte| *byte == b'}')?]));
     tag.filter(|tag| !tag.is_empty()).unwrap_or(key)
@@ -16,6 +16,11 @@ pub(crate) fn hashed_part(key: &[u8]) -> &[u8] {
 /// Returns the key's slot in a cluster.
 pub(crate) fn hash_slot(key: impl AsRef<[u8]>) -> u16 {
     crc16(hashed_part(key.as_ref())) % 16384
+}
+
+/// Whether a sharding proxy may keep these keys on different servers.
+pub(crate) fn spans_shards<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> bool {
+    keys.next().map(hashed_part).is_some_and(|first| keys.any(|key| hashed_part(key) != first))
 }
 
 const POLYNOMIAL: u16 = 0x1021;

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quorlock::ErrorKind::Refused;
-use quorlock::{LockOptions, LostReason};
+use quorlock::{LockOptions, LostReason, RunOnceOptions};
 use quorlock_sim::case::*;
 
 fn set_policy(policy: &'static str, evicted_keys: u64) {
@@ -32,6 +32,17 @@ fn a_policy_that_evicts_keys_in_use_is_refused_until_it_is_corrected() {
         set_policy("allkeys-lru", 0);
         release(&client.spawn(client.lock("a").acquire()).await.unwrap()).await;
     });
+}
+
+#[test]
+fn an_unknown_policy_is_refused() {
+    for policy in ["volatile-lrm", "optimistic-volatile"] {
+        case(Single, async || {
+            set_policy(policy, 0);
+            let error = client().await.lock("a").acquire().await.expect_err("the policy is accepted");
+            assert_eq!(error.kind(), Refused);
+        });
+    }
 }
 
 #[test]
@@ -101,6 +112,94 @@ fn a_holder_learns_of_an_evicted_lock_within_a_second() {
         servers().for_each(|server| server.delete("lock:{a}"));
         set_policy("volatile-lru", 1);
         assert_eq!(takes(0..=1_010, lease.lost()).await, LostReason::Taken);
+    });
+}
+
+#[test]
+fn the_checks_of_many_locks_are_spread() {
+    case(Single, async || {
+        set_policy("volatile-lru", 0);
+        let client = client().await;
+        let mut leases = Vec::new();
+        for number in 0..200 {
+            leases.push(client.lock(number.to_string()).ttl(secs(600)).renew(false).acquire().await.unwrap());
+        }
+        set_policy("volatile-lru", 1);
+        let checks = server(0).watch("check", secs(2)).await;
+        assert_eq!(checks.len(), 200);
+        assert!(checks.iter().zip(&checks[100..]).all(|(earlier, later)| later - earlier >= 90), "a burst: {checks:?}");
+    });
+}
+
+#[test]
+fn keys_are_created_again_only_while_the_server_saves_and_evicts() {
+    case(Single, async || {
+        set_policy("volatile-lru", 0);
+        let client = client().await;
+        let lease = client.lock("a").ttl(secs(600)).renew(false).acquire().await.unwrap();
+        let recreations = |start| scripts_after(server(0), start).iter().filter(|name| *name == "recreate").count();
+        let start = now();
+        keep_evicting(3).await;
+        advance(secs(2)).await;
+        server(0).report_saving(true);
+        advance(secs(3)).await;
+        assert_eq!(recreations(start), 0);
+        let expiry = ms(now()) + server(0).ttl("lock:{a}");
+        set_policy("volatile-lru", 99);
+        advance(secs(3)).await;
+        assert_eq!(recreations(start), 2, "the lock and the record are not created again");
+        assert_eq!(ms(now()) + server(0).ttl("lock:{a}"), expiry);
+        release(&lease).await;
+    });
+}
+
+/// Makes the servers keep unused keys for about 100 s.
+fn fill_cache(policy: &'static str) {
+    set_policy(policy, 100_000);
+    servers().for_each(|server| server.report_memory(99));
+}
+
+#[test]
+fn a_full_cache_refuses_a_job_that_it_would_forget() {
+    cases(ONE_AND_THREE, async || {
+        fill_cache("volatile-lru");
+        let client = client().await;
+        advance(secs(3)).await;
+        let job = |name, keep| client.run_once(name, secs(keep), RunOnceOptions::default()).unwrap();
+        let error = job("a", 3600).begin().await.expect_err("the job has started");
+        assert!(
+            error.kind() == Refused && error.to_string().contains("about 100 s, but this one must be kept for 3600 s"),
+            "{error}"
+        );
+        assert_eq!(lock_keys(), [""; 0]);
+        job("b", 90).begin().await.unwrap();
+
+        let every = |name, period| client.scheduled(name).every(secs(period)).build().unwrap();
+        assert_fails(Refused, every("c", 3600).begin().await);
+        every("d", 60).begin().await.unwrap();
+
+        let unguarded = client_with(|it| it.restart_guard(false)).await;
+        unguarded.run_once("a", secs(3600), RunOnceOptions::default()).unwrap().begin().await.unwrap();
+    });
+}
+
+#[test]
+fn a_full_cache_creates_no_counter_that_it_would_forget() {
+    case(Single, async || {
+        set_policy("allkeys-lru", 0);
+        let client = client().await;
+        let sell = async |key, ttl| client.atomic().decrement_from(key, 1, 0, 5, ttl).await;
+        assert_eq!(sell("old", None).await.unwrap(), Some(4));
+        fill_cache("allkeys-lru");
+        advance(secs(1)).await;
+        assert_eq!(takes(2..=6, sell("old", None)).await.unwrap(), Some(3));
+        assert_eq!(sell("new", None).await.expect_err("the counter was created").kind(), Refused);
+        assert!(!server(0).has("new"));
+        assert_eq!(takes(2..=2, sell("brief", Some(secs(90)))).await.unwrap(), Some(4));
+
+        fill_cache("volatile-lru");
+        advance(secs(1)).await;
+        assert_eq!(sell("new", None).await.unwrap(), Some(4));
     });
 }
 

@@ -18,6 +18,7 @@ mod elections;
 mod eviction;
 mod expiry;
 mod failover;
+mod flushes;
 mod grace_record;
 mod handoff_faults;
 mod harness;

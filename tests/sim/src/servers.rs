@@ -48,6 +48,10 @@ pub struct Node {
     /// Its `maxmemory-policy`, if it has a memory limit, and how many keys it reports as evicted.
     pub eviction: Option<(&'static str, u64)>,
     pub used_percent: u8,
+    /// Whether it reports that it is saving a snapshot.
+    pub is_saving: bool,
+    /// The connections that have asked for a message at each flush.
+    pub tracking: Vec<usize>,
     /// In a scripted case: the time and the name of each command or script that it has run.
     pub commands: Vec<(Us, String)>,
 }
@@ -88,6 +92,8 @@ impl Node {
                 denied: Vec::new(),
                 eviction: None,
                 used_percent: 0,
+                is_saving: false,
+                tracking: Vec::new(),
                 commands: Vec::new(),
             }
         };
@@ -147,6 +153,10 @@ impl World {
                 Reply::Error(format!("NOPERM User default has no permissions to run the '{name}' command"))
             }
             b"INFO" => self.info(node),
+            b"CLIENT" if command[1] == b"TRACKING" => {
+                self.nodes[node].tracking.push(id);
+                Reply::Status("OK".to_owned())
+            }
             name if loading && !matches!(name, b"HELLO" | b"CLIENT" | b"SUBSCRIBE" | b"UNSUBSCRIBE") => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
             }
@@ -212,9 +222,12 @@ impl World {
         let syncs = replica.map_or(0, |it| if it.started <= now() { it.started } else { 0 });
         let listed = lag.map(line).unwrap_or_default();
         let replica = format!("{listed}master_repl_offset:{offset}\nsync_full:1\nsync_partial_ok:{syncs}\n");
-        let used = self.nodes[node].used_percent;
+        let (used, saving) = (self.nodes[node].used_percent, u8::from(self.nodes[node].is_saving));
         let memory = |(policy, count)| {
-            format!("maxmemory:100\nused_memory:{used}\nmaxmemory_policy:{policy}\nevicted_keys:{count}\n")
+            format!(
+                "maxmemory:100\nused_memory:{used}\nmaxmemory_policy:{policy}\nevicted_keys:{count}\n\
+                 rdb_bgsave_in_progress:{saving}\ndb0:keys=1000,expires=1000\n"
+            )
         };
         let memory = self.nodes[node].eviction.map(memory).unwrap_or_default();
         Reply::text(format!(

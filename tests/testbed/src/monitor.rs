@@ -38,9 +38,10 @@ impl RecordedCommand {
     /// the background at any time, and reads the server's clock for it.
     pub fn is_counted(&self) -> bool {
         let clock = self.args == ["INFO", "server"] || self.args == ["TIME"];
+        let survey = self.args == ["INFO", "replication"] || self.args == ["INFO", "memory"];
         let record =
             self.args.iter().take(4).any(|key| key.contains("client:servers:") || key.contains("client:grace"));
-        self.source == Source::Client && !clock && !record && self.args != ["INFO", "replication"]
+        self.source == Source::Client && !clock && !record && !survey
     }
 }
 

@@ -4,7 +4,6 @@
 //! them. No reply shows that. So only a server that says what it is gets such a call, and any other counts as a proxy.
 
 use super::{errors::send_command, info::Info, reply::text};
-use crate::backend::hash_tag::hashed_part;
 use crate::error::backend::BackendError;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -40,12 +39,7 @@ async fn mode_in_hello(connection: &MultiplexedConnection) -> Option<String> {
     text(hello.as_map_iter()?.find(is_mode)?.1)
 }
 
-/// Whether a proxy may keep these keys on different servers.
-pub(super) fn spans_shards<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> bool {
-    keys.next().map(hashed_part).is_some_and(|first| keys.any(|key| hashed_part(key) != first))
-}
-
-/// The error for such keys. It has the code with which a cluster rejects them.
+/// The error for keys that a proxy may keep on different servers. It has the code with which a cluster rejects them.
 pub(super) fn cross_shard_error() -> BackendError {
     let cause = "the keys of one call must have a common hash tag, as in {42}:a and {42}:b, because the server may be a sharding proxy: \
         neither INFO nor HELLO says that it is a standalone server";

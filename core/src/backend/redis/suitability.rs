@@ -19,8 +19,8 @@ fn flaw(info: &Info) -> Option<String> {
              --lua-transaction-mode and set restart_guard to false"
                 .to_owned(),
         ),
-        // LRU spares a lock that its holder reads every second.
-        (None, Some(policy)) if ["-lfu", "-random", "-ttl"].iter().any(|kind| policy.ends_with(kind)) => {
+        // LRU spares a lock that its holder reads every second. No other policy is known to.
+        (None, Some(policy)) if !policy.ends_with("-lru") => {
             Some(format!("maxmemory-policy {policy} evicts held locks: use noeviction or an LRU policy, {OPT_OUT}"))
         }
         (None, _) => None,

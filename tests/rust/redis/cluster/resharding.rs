@@ -157,3 +157,28 @@ fn a_transaction_follows_its_keys() {
         assert_eq!(done.unwrap(), round);
     }
 }
+
+mod every_version {
+    use crate::support::client;
+    use quorlock::atomic::TransactionOptions;
+    use quorlock_tests::Cluster;
+
+    #[test]
+    fn a_transaction_does_not_miss_a_key_that_is_created_on_the_importing_node() {
+        let cluster = Cluster::start(3, 0, &[]);
+        let atomic = client(cluster.url()).atomic();
+        for (tag, is_declared) in [("a", true), ("b", false)] {
+            let (balance, frozen) = (format!("{{{tag}}}:balance"), format!("{{{tag}}}:frozen"));
+            cluster.cmd(&["SET", &balance, "100"]);
+            let keys = [Some(&balance), is_declared.then_some(&frozen)].into_iter().flatten();
+            let transaction = atomic.begin(keys, TransactionOptions::default()).unwrap();
+            transaction.attempt().unwrap();
+            assert_eq!(transaction.get(&frozen).unwrap(), None);
+            cluster.open_slot(tag);
+            assert!(atomic.compare_and_set(&frozen, None, Some(b"1"), None).unwrap());
+            transaction.queue(&[b"DECRBY", balance.as_bytes(), b"100"]).unwrap();
+            assert!(!transaction.commit().unwrap(), "it has committed after a watched key has changed");
+            assert_eq!(cluster.owner(tag).get(&balance).as_deref(), Some("100"));
+        }
+    }
+}

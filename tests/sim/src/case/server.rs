@@ -141,7 +141,7 @@ impl Server {
         self.node(|node| node.denied.push(command.split(' ').map(Vec::from).collect()));
     }
 
-    /// Makes INFO report a memory limit with this `maxmemory-policy`, and this many evicted keys.
+    /// Makes INFO report a memory limit with this `maxmemory-policy`, this many evicted keys, and 1000 others.
     pub fn report_eviction(self, policy: &'static str, evicted_keys: u64) {
         self.node(|node| node.eviction = Some((policy, evicted_keys)));
     }
@@ -149,6 +149,25 @@ impl Server {
     /// Reports that this much of the memory limit is in use.
     pub fn report_memory(self, percent: u8) {
         self.node(|node| node.used_percent = percent);
+    }
+
+    /// Makes INFO report that a child process is saving a snapshot.
+    pub fn report_saving(self, is_saving: bool) {
+        self.node(|node| node.is_saving = is_saving);
+    }
+
+    /// Deletes all keys, as `FLUSHDB` does.
+    pub fn flush(self) {
+        let keys = self.keys();
+        self.node(|node| keys.iter().for_each(|key| drop(node.keyspace().remove(key.as_bytes()))));
+        self.flush_other_database();
+    }
+
+    /// Sends the message of a flush, but keeps the keys.
+    pub fn flush_other_database(self) {
+        for connection in self.node(|node| node.tracking.clone()) {
+            with(|world| world.reply(connection, Reply::Push(vec![Reply::text("invalidate"), Reply::Nil])));
+        }
     }
 
     /// Runs a command immediately, as another program would. Its words are separated by spaces, and its name is in upper case.
