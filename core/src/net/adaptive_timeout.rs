@@ -8,7 +8,7 @@
 //! sync every write to disk. So a server's late reply lengthens its timeout for a while, up to that second.
 
 use super::slow_calls::SlowCalls;
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::options::ClientSettings;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -185,12 +185,12 @@ impl AdaptiveTimeout {
 
     /// The error for a request that was sent and timed out.
     pub(crate) fn no_reply_error(&self, timeout: Duration) -> BackendError {
-        BackendError::outcome_unknown(format!("no answer within {}", self.describe(timeout)))
+        BackendError::outcome_unknown(format!("no answer within {}", self.describe(timeout))).because(Reason::NoAnswer)
     }
 
     /// The error for a request that timed out waiting for a connection.
     pub(crate) fn not_connected_error(&self, timeout: Duration) -> BackendError {
-        BackendError::not_sent(format!("not connected within {}", self.describe(timeout)))
+        BackendError::not_sent(format!("not connected within {}", self.describe(timeout))).because(Reason::NotConnected)
     }
 
     /// Formats a timeout. It names the option if the program has set it, so that the user knows what to raise.

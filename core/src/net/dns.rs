@@ -3,7 +3,7 @@
 //! A lookup can take many seconds if the first name server is down, and cannot be cancelled, so it runs on its own thread. Each server has
 //! one lookup in flight at a time, which later connection attempts share.
 
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::runtime::sync::Locked;
 use crate::runtime::{self, resource_error};
 use std::io;
@@ -18,11 +18,9 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// An older lookup is abandoned, because name servers that have recovered in the meantime would answer a new one.
 const MAX_LOOKUP_AGE: Duration = Duration::from_secs(30);
 
-const NO_ADDRESS: &str = "cannot resolve host";
-
 /// Whether a connection attempt failed because the host name could not be resolved.
 pub(crate) fn is_unresolved(error: &BackendError) -> bool {
-    error.cause.starts_with(NO_ADDRESS)
+    error.reason == Reason::Unresolved
 }
 
 /// A blocking lookup of a host and port.
@@ -80,7 +78,9 @@ impl HostResolver {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![(ip, port).into()]);
         }
-        let unresolved = |reason: &str| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {reason}"));
+        let unresolved = |reason: &str| {
+            BackendError::not_sent(format!("cannot resolve host {host:?}: {reason}")).because(Reason::Unresolved)
+        };
         let Lookup { started, mut answer } = self.shared_lookup(host, port);
         let answer = match timeout(wait, answer.wait_for(Option::is_some)).await {
             Ok(Ok(answer)) => answer.clone().unwrap_or(Ok(Vec::new())),
@@ -88,7 +88,7 @@ impl HostResolver {
             Err(_) => {
                 let seconds = started.elapsed().as_secs();
                 let cause = format!("the DNS lookup of {host:?} has run for {seconds} s without an answer");
-                return Err(BackendError::not_sent(cause));
+                return Err(BackendError::not_sent(cause).because(Reason::SlowLookup));
             }
         };
         self.state.locked().lookup.take_if(|lookup| lookup.started == started);
@@ -186,7 +186,7 @@ mod tests {
     async fn answer(resolver: &HostResolver) -> Result<Vec<SocketAddr>, BackendError> {
         loop {
             match resolver.addresses("server", 7).await {
-                Err(error) if error.cause.contains("without an answer") => {}
+                Err(error) if error.reason == Reason::SlowLookup => {}
                 answer => return answer,
             }
         }
@@ -253,7 +253,7 @@ mod tests {
         ] {
             let error = answer(&HostResolver::new(resolve)).await.unwrap_err();
             assert!(error.cause.starts_with("cannot resolve host \"server\": "), "{error:?}");
-            assert!(error.cause.contains(reason), "{error:?}");
+            assert!(error.cause.contains(reason) && is_unresolved(&error), "{error:?}");
         }
     }
 }

@@ -47,7 +47,10 @@ impl Endpoint {
                 Ok(newer) if newer != credentials => credentials = newer,
                 Ok(_) => return Err(rejection),
                 // The provider may still recover, and return what the server accepts.
-                Err(error) => return Err(BackendError::not_sent(format!("{}; {}", rejection.cause, error.cause))),
+                Err(error) => {
+                    let cause = format!("{}; {}", rejection.cause, error.cause);
+                    return Err(BackendError::not_sent(cause).because(rejection.reason));
+                }
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Opens TCP connections, and races attempts that start at intervals (RFC 8305, "Happy Eyeballs").
 
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::runtime::sys;
 use futures_util::StreamExt;
 use futures_util::future::select_all;
@@ -17,8 +17,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// The same for attempts on one address that has been silent.
 const EAGER_DELAY: Duration = Duration::from_millis(100);
-const TIMED_OUT: &str = "no connection within 1000 ms";
-const REFUSED: &str = "connection refused";
 
 /// Starts `attempts` at intervals, and returns the first success or else the last error. The other attempts are dropped.
 pub(crate) async fn first_success<T, F: Future<Output = Result<T, BackendError>>>(
@@ -47,7 +45,7 @@ pub(crate) async fn connect_to(address: SocketAddr) -> Result<TcpStream, Backend
     };
     match timeout(CONNECT_TIMEOUT, connect).await {
         Ok(result) => result.map_err(|error| connect_error(&error)),
-        Err(_) => Err(BackendError::not_sent(TIMED_OUT)),
+        Err(_) => Err(timed_out(CONNECT_TIMEOUT).because(Reason::ConnectTimedOut)),
     }
 }
 
@@ -61,23 +59,33 @@ pub(crate) async fn connect_eagerly(address: SocketAddr) -> Result<TcpStream, Ba
     select_all((0..count).map(|number| Box::pin(attempt(number)))).await.0
 }
 
+/// The error for a connection that was not ready within `limit`.
+pub(crate) fn timed_out(limit: Duration) -> BackendError {
+    BackendError::not_sent(format!("no connection within {} ms", limit.as_millis())).because(Reason::NotConnected)
+}
+
 /// Whether a connection attempt got no answer at all.
 pub(crate) fn is_silent(error: &BackendError) -> bool {
-    error.cause == TIMED_OUT
+    error.reason == Reason::ConnectTimedOut
 }
 
 /// Converts the I/O error of a connection attempt.
 pub(crate) fn connect_error(error: &io::Error) -> BackendError {
-    BackendError::not_sent(match error.kind() {
+    match error.kind() {
         // `NotFound` means that no server has created the Unix socket yet.
-        io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => REFUSED.to_owned(),
-        _ => error.to_string(),
-    })
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => {
+            BackendError::not_sent("connection refused").because(Reason::ConnectionRefused)
+        }
+        io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => {
+            BackendError::not_sent(error.to_string()).because(Reason::NotConnected)
+        }
+        _ => BackendError::not_sent(error.to_string()),
+    }
 }
 
 /// Whether a connection attempt failed because nothing listens at the address.
 pub(crate) fn is_refused(error: &BackendError) -> bool {
-    error.cause == REFUSED
+    error.reason == Reason::ConnectionRefused
 }
 
 /// Disables Nagle's algorithm, and enables keepalive to detect a peer whose host is gone.
@@ -112,6 +120,14 @@ mod tests {
             backlog.push(stream.unwrap());
         }
         (address, (listener, backlog))
+    }
+
+    #[test]
+    fn only_the_kind_of_an_error_shows_that_nothing_listens() {
+        assert!(is_refused(&connect_error(&io::ErrorKind::ConnectionRefused.into())));
+        assert!(!is_refused(&connect_error(&io::Error::other("connection refused"))));
+        assert!(!is_refused(&connect_error(&io::ErrorKind::HostUnreachable.into())));
+        assert!(!is_silent(&timed_out(CONNECT_TIMEOUT)));
     }
 
     /// A single attempt would time out before the system repeats it.

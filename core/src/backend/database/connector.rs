@@ -7,7 +7,7 @@ use super::overdue::Overdue;
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, Driver, Node};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, next_generation};
 use crate::backend::supervisor::{Supervisor, Transport, admission::Admission, health_check};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::credentials::Login;
 use crate::runtime::sync::Locked;
 use futures_util::future::{BoxFuture, FutureExt, ready};
@@ -121,7 +121,10 @@ impl<S: DatabaseSession> Connector<S> {
     /// The error for a call that got no connection in time. A node that does not answer must not hide why another one has refused.
     fn timeout_error(&self, wait: Duration) -> BackendError {
         let mut error = not_connected(wait);
-        error.cause.extend(self.database.nodes.refusal().map(|cause| format!("; a login was refused: {cause}")));
+        if let Some(refusal) = self.database.nodes.refusal() {
+            error.cause += &format!("; a login was refused: {}", refusal.cause);
+            error.reason = Reason::of_hosts([error.reason, refusal.reason].into_iter());
+        }
         error
     }
 

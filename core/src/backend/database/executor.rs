@@ -12,7 +12,7 @@ use crate::backend::request::Release;
 use crate::backend::supervisor::admission::{Lane, Permit};
 use crate::backend::supervisor::{recent_releases, recent_releases::RecentReleases};
 use crate::backend::traffic::Traffic;
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -245,16 +245,17 @@ impl<S: DatabaseSession> Executor<S> {
 
     /// Runs a job within its timeout, and once more if its connection breaks.
     async fn call(self: &Arc<Self>, job: &Job<S>) -> DbResult<Output> {
-        let mut first_cause: Option<String> = None;
+        let mut first_error: Option<BackendError> = None;
         loop {
-            let resent = first_cause.is_some();
+            let resent = first_error.is_some();
             match self.send(job, resent).await {
                 Ok(Ok(output)) => return Ok(output),
-                Ok(Err(error)) if error.code.is_empty() && !resent => first_cause = Some(error.cause),
+                Ok(Err(error)) if error.code.is_empty() && !resent => first_error = Some(error),
                 Ok(Err(mut error)) | Err(mut error) => {
                     // After a pause of this process, a connection may be abandoned before the call's own timeout.
-                    let unanswered = first_cause.filter(|cause| cause.starts_with("no answer") && !error.maybe_applied);
-                    error.cause.extend(unanswered.map(|cause| format!("; before that, {cause}")));
+                    let unanswered =
+                        first_error.filter(|first| first.reason == Reason::NoAnswer && !error.maybe_applied);
+                    error.cause.extend(unanswered.map(|first| format!("; before that, {}", first.cause)));
                     return Err(BackendError { maybe_applied: error.maybe_applied || resent, ..error });
                 }
             }
@@ -322,7 +323,7 @@ impl<S: DatabaseSession> Executor<S> {
         }
         match result.and_then(Result::ok).ok_or_else(|| BackendError::timed_out(call_timeout))? {
             Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_login_changed(&used)).await => {
-                Ok(Err(BackendError::not_sent(refusal.cause)))
+                Ok(Err(BackendError::not_sent(refusal.cause).because(refusal.reason)))
             }
             result => Ok(result),
         }

@@ -4,7 +4,7 @@
 //! callers get that failure again until a backoff has passed.
 
 use super::{DbFuture, DbResult};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::runtime::{backoff::Backoff, sync::Locked};
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
@@ -73,8 +73,8 @@ impl LoginBackoff {
     }
 
     /// The cause of the last failure, if that was a refusal.
-    pub(super) fn refusal(&self) -> Option<String> {
-        self.last.locked().as_ref().filter(|last| last.error.permanent).map(|last| last.error.cause.clone())
+    pub(super) fn refusal(&self) -> Option<BackendError> {
+        self.last.locked().as_ref().filter(|last| last.error.permanent).map(|last| last.error.clone())
     }
 
     /// Whether the last failure still matters for the next backoff.
@@ -121,7 +121,7 @@ impl LoginBackoff {
 }
 
 pub(super) fn not_connected(timeout: Duration) -> BackendError {
-    BackendError::not_sent(format!("not connected within {} ms", timeout.as_millis()))
+    BackendError::not_sent(format!("not connected within {} ms", timeout.as_millis())).because(Reason::NotConnected)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::login_backoff::AFTER_FAILURE;
 use super::nodes::Candidate;
 use super::{Database, DatabaseSession, DbResult, Driver, Node, ignore_server_error};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::risks::Check;
 use crate::net::tcp::{self, ATTEMPT_DELAY};
 use crate::runtime::rng::{Rng, SystemRng};
@@ -161,5 +161,6 @@ fn combine(database: &Database, failures: &[(Node, BackendError)], previous: Opt
             None => format!("{}: {}", database.host(*node).location, error.cause),
         }
     });
-    BackendError { cause: causes.collect::<Vec<_>>().join("; "), ..decisive.clone() }
+    let reason = Reason::of_hosts(failures.iter().map(|(_, error)| error.reason));
+    BackendError { cause: causes.collect::<Vec<_>>().join("; "), reason, ..decisive.clone() }
 }

@@ -6,6 +6,7 @@
 use super::DbResult;
 use super::login_backoff::LoginBackoff;
 use crate::backend::checks::STEP_TIMEOUT;
+use crate::error::backend::BackendError;
 use crate::net::dns::HostResolver;
 use crate::net::url::{DatabaseUrl, Location};
 use crate::runtime::sync::Locked;
@@ -67,7 +68,7 @@ impl Nodes {
     }
 
     /// Returns why a node has refused its last login, if any has.
-    pub(super) fn refusal(&self) -> Option<String> {
+    pub(super) fn refusal(&self) -> Option<BackendError> {
         self.backoffs.locked().values().find_map(|backoff| backoff.refusal())
     }
 

@@ -5,7 +5,7 @@
 
 use super::messages::{AuthenticateRequest, AuthenticateResponse};
 use crate::backend::database::{CALL_TIMEOUT, Database, DbResult, Driver, Node};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
 use bytes::Bytes;
@@ -223,6 +223,7 @@ fn grpc_status(headers: &HeaderMap, skipped_login: bool) -> DbResult<()> {
     }
     let cause = describe_status(&code, message);
     let is_anonymous = cause.contains("user name is empty");
+    let is_failed_login = cause.contains("authentication failed");
     let advice = match &*code {
         // This member has no leader, the token has expired, or authentication was turned on: log in again.
         "14" | "16" => return Err(broken(cause)),
@@ -233,8 +234,9 @@ fn grpc_status(headers: &HeaderMap, skipped_login: bool) -> DbResult<()> {
         "12" => ": the server must be etcd, with API v3; check the port",
         "3" => "",
         // The gRPC proxy passes some errors on without their code.
-        _ if cause.contains("authentication failed") || cause.contains("permission denied") => "",
+        _ if is_failed_login || cause.contains("permission denied") => "",
         _ => return Err(BackendError { code, ..broken(cause) }),
     };
-    Err(BackendError { code, ..BackendError::refused(format!("{cause}{advice}")) })
+    let reason = if is_failed_login { Reason::LoginFailed } else { Reason::Other };
+    Err(BackendError { code, reason, ..BackendError::refused(format!("{cause}{advice}")) })
 }

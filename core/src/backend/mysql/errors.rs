@@ -3,7 +3,10 @@
 //! An error is a refusal, a reason to reconnect, or a failure of one statement. The last kind is the default and is
 //! [retried](super::connection::Connection::query), because each compatible server has its own numbers for a write conflict.
 
-use crate::error::{backend::BackendError, mask::masked_message};
+use crate::error::{
+    backend::{BackendError, Reason},
+    mask::masked_message,
+};
 
 pub(super) const TOO_OLD: &str = "quorlock needs MySQL 5.7, MariaDB 10.2 or later, with InnoDB";
 /// MySQL answers an unknown user with a random authentication plugin.
@@ -72,13 +75,14 @@ impl ServerError {
 impl From<ServerError> for BackendError {
     fn from(error: ServerError) -> BackendError {
         let ((action, advice), code) = (error.classify(), error.number.to_string());
+        let reason = if error.number == ACCESS_DENIED { Reason::LoginFailed } else { Reason::Other };
         let cause = if advice.is_empty() {
             error.message
         } else {
             format!("{}: {advice}", error.message.trim_end_matches('.'))
         };
         match action {
-            Action::Refuse => BackendError { code, ..BackendError::refused(cause) },
+            Action::Refuse => BackendError { code, reason, ..BackendError::refused(cause) },
             Action::Reconnect => BackendError::outcome_unknown(cause),
             Action::Retry => BackendError { code, ..BackendError::outcome_unknown(cause) },
         }

@@ -2,7 +2,7 @@
 
 use super::connection::proxy;
 use super::script;
-use crate::error::backend::{BackendError, Redirect};
+use crate::error::backend::{BackendError, Reason, Redirect};
 use redis::aio::MultiplexedConnection;
 use redis::{RedisError, Value};
 
@@ -98,6 +98,18 @@ pub(crate) const CROSS_SLOT_ERROR: &str = "CROSSSLOT: the keys of one call must 
 pub(super) fn is_permanent(code: &str) -> bool {
     let permanent = ["WRONGPASS", "NOAUTH", "NOPERM", "DENIED", "WRONGTYPE", "MOVED", "ASK", "CROSSSLOT"];
     is_from_our_script(code) || permanent.contains(&code)
+}
+
+/// Returns the reason for an error with this code and the server's message.
+fn reason(code: &str, detail: &str) -> Reason {
+    let write_rejections = ["OOM", "NOREPLICAS", "READONLY", "MISCONF"];
+    // Redis 6.2 puts the line number before an error that a script has caught and returned.
+    let is_quoted = |word: &&str| code == "@user_script:" && detail.contains(*word);
+    match code {
+        "WRONGPASS" | "NOAUTH" => Reason::LoginFailed,
+        _ if write_rejections.contains(&code) || write_rejections.iter().any(is_quoted) => Reason::WritesRejected,
+        _ => Reason::Other,
+    }
 }
 
 /// Returns the code (ERR if there is none) and the message of an error inside a script. Servers before Redis 7 wrap it, as in
@@ -217,6 +229,7 @@ pub(crate) fn classify_reply(error: &RedisError, returned: bool) -> BackendError
     let redirect = Redirect::parse(&code, detail).filter(|_| !script_aborted).map(Box::new);
     BackendError {
         cause,
+        reason: reason(&code, detail),
         permanent: is_permanent(&code) || is_unsupported,
         maybe_applied,
         code,
@@ -230,6 +243,20 @@ pub(crate) fn classify_reply(error: &RedisError, returned: bool) -> BackendError
 mod tests {
     use super::*;
     use script::Script;
+
+    #[test]
+    fn the_reason_depends_on_the_code_and_not_on_a_quoted_key() {
+        for (reply, reason) in [
+            ("WRONGPASS invalid username-password pair", Reason::LoginFailed),
+            ("NOAUTH Authentication required.", Reason::LoginFailed),
+            ("OOM command not allowed when used memory > 'maxmemory'.", Reason::WritesRejected),
+            ("@user_script: 9: -OOM command not allowed when used memory > 'maxmemory'.", Reason::WritesRejected),
+            ("READONLY You can't write against a read only replica.", Reason::WritesRejected),
+            ("MISSING ZOOM authentication failed", Reason::Other),
+        ] {
+            assert_eq!(classified(reply).reason, reason, "{reply}");
+        }
+    }
 
     fn classified(reply: &str) -> BackendError {
         let reply = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes());

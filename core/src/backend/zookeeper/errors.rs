@@ -1,7 +1,10 @@
 //! Turns ZooKeeper's error codes into errors that name the cause.
 
 use super::protocol::{BAD_VERSION, INVALID_ACL, NO_NODE, NODE_EXISTS, NOT_EMPTY};
-use crate::error::{backend::BackendError, mask::masked};
+use crate::error::{
+    backend::{BackendError, Reason},
+    mask::masked,
+};
 
 const MIN_VERSION: &str = "quorlock needs ZooKeeper 3.5.3 or later";
 
@@ -55,7 +58,8 @@ pub(super) fn describe(code: i32, root: &str, username: Option<&str>) -> Backend
             return BackendError::outcome_unknown(format!("the server reports {cause} (code {code}): check its log"));
         }
     };
-    with_code(BackendError::refused(refusal))
+    let reason = if matches!(code, -102 | -115 | -124) { Reason::LoginFailed } else { Reason::Other };
+    with_code(BackendError::refused(refusal).because(reason))
 }
 
 /// Names the remaining codes. Nothing says whether the request was applied, or whether another server would fail too.

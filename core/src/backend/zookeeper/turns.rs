@@ -73,7 +73,7 @@ impl<M: Copy + Eq + Hash> Turn<'_, M> {
             sleep_until(began + limits.answer).await;
             turns.0.lock().await
         };
-        let timed_out = || BackendError::not_sent(BackendError::timed_out(limits.answer).cause);
+        let timed_out = || BackendError { maybe_applied: false, ..BackendError::timed_out(limits.answer) };
         let answer = tokio::select! {
             // If the answer has arrived by the end of the others' turns, it still counts.
             biased;

@@ -19,9 +19,14 @@ pub(super) enum Trust {
     Nothing,
 }
 
-/// Why a certificate is rejected, in words that follow "the certificate of HOST".
+/// Why a certificate is rejected.
 #[derive(Debug)]
-struct Rejection(String);
+struct Rejection {
+    /// The words that follow "the certificate of HOST".
+    reason: String,
+    /// Whether the certificate may be valid for another name of the server.
+    is_name_mismatch: bool,
+}
 
 impl Rejection {
     fn of(error: &io::Error) -> Option<&Rejection> {
@@ -34,7 +39,7 @@ impl Rejection {
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the certificate {}", self.0)
+        write!(f, "the certificate {}", self.reason)
     }
 }
 
@@ -42,7 +47,7 @@ impl std::error::Error for Rejection {}
 
 /// Describes a handshake error that a certificate caused, which is not retryable. Returns `None` for any other error.
 pub(crate) fn describe_certificate_error(error: &io::Error, host: &str) -> Option<String> {
-    if let Some(Rejection(reason)) = Rejection::of(error) {
+    if let Some(Rejection { reason, .. }) = Rejection::of(error) {
         return Some(format!("the certificate of {host} {reason}"));
     }
     match error.get_ref()?.downcast_ref()? {
@@ -71,34 +76,39 @@ pub(crate) fn is_handshake_failure(error: &io::Error) -> bool {
     )
 }
 
-/// The start of the [`Rejection`] of a certificate for another host name.
-const NAME_MISMATCH: &str = "is for";
-
 /// Whether a handshake failed because the certificate is for another host name.
 pub(crate) fn is_name_mismatch(error: &io::Error) -> bool {
-    Rejection::of(error).is_some_and(|Rejection(reason)| reason.starts_with(NAME_MISMATCH))
+    Rejection::of(error).is_some_and(|rejection| rejection.is_name_mismatch)
 }
 
-fn rejection(reason: String) -> Error {
-    CertificateError::Other(OtherError(Arc::new(Rejection(reason)))).into()
+impl From<Rejection> for Error {
+    fn from(rejection: Rejection) -> Error {
+        CertificateError::Other(OtherError(Arc::new(rejection))).into()
+    }
 }
 
 /// The error for a host that a CA may not vouch for. It counts as a name mismatch, because another name of the server may be permitted.
 pub(super) fn outside_constraints() -> Error {
-    rejection(format!("{NAME_MISMATCH} other hosts: the name constraints of its CA do not permit this one"))
+    let reason = "is for other hosts: the name constraints of its CA do not permit this one".to_owned();
+    Rejection { reason, is_name_mismatch: true }.into()
 }
 
 /// The error for a certificate that webpki cannot check against the name constraints of its issuer.
 pub(super) fn constrained_issuer() -> Error {
     let reason = "is X.509 v1 or marked as a CA, which a CA with name constraints cannot issue to a server";
-    rejection(format!("{reason}: reissue it with basicConstraints=CA:FALSE and a subjectAltName"))
+    let reason = format!("{reason}: reissue it with basicConstraints=CA:FALSE and a subjectAltName");
+    Rejection { reason, is_name_mismatch: false }.into()
 }
 
 /// Replaces an error about the certificate `server` with its cause, and advice on how to fix it.
 pub(super) fn with_advice(error: Error, server: &CertificateDer, trust: Trust) -> Error {
     match &error {
         Error::InvalidCertificate(CertificateError::Other(OtherError(ours))) if ours.is::<Rejection>() => error,
-        Error::InvalidCertificate(error) => rejection(reason(error, server, trust)),
+        Error::InvalidCertificate(error) => {
+            let is_name_mismatch =
+                matches!(error, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. });
+            Rejection { reason: reason(error, server, trust), is_name_mismatch }.into()
+        }
         _ => error,
     }
 }
@@ -122,7 +132,7 @@ fn reason(error: &CertificateError, server: &CertificateDer, trust: Trust) -> St
             let names = tbs.map(host_names).unwrap_or_default();
             let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
             let advice = "use a name from its subjectAltName, without a final dot, or pass this certificate as ca_file";
-            format!("{NAME_MISMATCH} {names}: {advice}")
+            format!("is for {names}: {advice}")
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "is not a server certificate: its extendedKeyUsage lacks serverAuth".to_owned()
@@ -187,7 +197,7 @@ mod tests {
     fn only_certificate_errors_are_described() {
         let describe =
             |error: Error| describe_certificate_error(&io::Error::new(io::ErrorKind::InvalidData, error), "h");
-        let ours = CertificateError::Other(OtherError(Arc::new(Rejection("has expired".to_owned()))));
+        let ours = Rejection { reason: "has expired".to_owned(), is_name_mismatch: false };
         assert_eq!(describe(ours.into()).unwrap(), "the certificate of h has expired");
         assert!(describe(CertificateError::Revoked.into()).unwrap().starts_with("the certificate of h cannot be used"));
         assert!(describe(Error::AlertReceived(AlertDescription::CertificateRequired)).unwrap().contains("client_cert"));

@@ -5,6 +5,7 @@ use super::hosts::Hosts;
 use super::primary::Destination;
 use crate::backend::redis::sentinel::{self, Sentinels};
 use crate::error::backend::BackendError;
+use crate::net::tcp;
 use crate::net::url::{Address, Location};
 use std::time::Duration;
 
@@ -42,10 +43,11 @@ impl Route {
     /// Opens the connection that all calls share.
     pub(crate) async fn dial(&self) -> Result<Connected, BackendError> {
         let Route { connector, hosts, .. } = self;
+        let of_deployment = |error: BackendError| BackendError { reason: error.reason.for_deployment(), ..error };
         match &self.address.location {
             // Boxed, so that these cases do not enlarge the future for a plain server.
             Location::Sentinel { name, sentinels } => {
-                Box::pin(self.sentinels.dial_primary(connector, hosts, name, sentinels)).await
+                Box::pin(self.sentinels.dial_primary(connector, hosts, name, sentinels)).await.map_err(of_deployment)
             }
             Location::Cluster(nodes) => Box::pin(hosts.dial_cluster_node(connector, nodes)).await,
             _ => connector.connect_to_primary().await,
@@ -65,8 +67,7 @@ impl Route {
     }
 
     pub(crate) async fn dial_dedicated_within(&self, limit: Duration) -> Result<Connection, BackendError> {
-        let timed_out = |_| BackendError::not_sent(format!("no connection within {} ms", limit.as_millis()));
-        tokio::time::timeout(limit, Box::pin(self.dial_dedicated())).await.map_err(timed_out)?
+        tokio::time::timeout(limit, Box::pin(self.dial_dedicated())).await.map_err(|_| tcp::timed_out(limit))?
     }
 
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.
@@ -81,6 +82,7 @@ impl Route {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::backend::Reason;
     use crate::net::{dns::HostResolver, endpoint::Endpoint};
     use redis::ProtocolVersion;
     use std::io;
@@ -126,7 +128,7 @@ mod tests {
     async fn dial(route: &Route) -> Result<Connected, BackendError> {
         loop {
             match route.dial().await {
-                Err(error) if error.cause.contains("without an answer") => {}
+                Err(error) if error.reason == Reason::SlowLookup => {}
                 connected => return connected,
             }
         }

@@ -4,7 +4,7 @@ use super::connect_error::{closed_by_server, unknown_address};
 use super::connector::{Connected, Connection, Connector, HANDSHAKE_TIMEOUT};
 use super::proxy;
 use crate::backend::redis::errors::send_command;
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::tcp::first_success;
 use crate::net::url::Address;
 use crate::runtime::sync::Locked;
@@ -47,16 +47,17 @@ impl Hosts {
         let attempts = self.connectors(url, nodes).iter().map(|connector| async move {
             let connected = connect_member(connector).await.inspect_err(|error| {
                 let cause = format!("{}: {}", connector.address.location, error.cause);
-                errors.locked().push((cause, error.permanent));
+                errors.locked().push(BackendError { cause, ..error.clone() });
             })?;
             Ok((connected, connector.clone()))
         });
         let (connected, connector) = first_success(attempts).await.map_err(|_| {
             let errors = errors.locked();
-            let causes: Vec<_> = errors.iter().map(|(cause, _)| cause.as_str()).collect();
+            let causes: Vec<_> = errors.iter().map(|error| error.cause.as_str()).collect();
             // A host that is only down may be usable soon, even if all others fail permanently.
-            let permanent = errors.iter().all(|(_, permanent)| *permanent);
-            BackendError { permanent, ..BackendError::not_sent(causes.join("; ")) }
+            let permanent = errors.iter().all(|error| error.permanent);
+            let reason = Reason::of_hosts(errors.iter().map(|error| error.reason));
+            BackendError { permanent, reason, ..BackendError::not_sent(causes.join("; ")) }
         })?;
         self.set_current(connector);
         Ok(connected)

@@ -1,7 +1,7 @@
 //! Real servers for unit tests. The integration tests cannot choose what a name resolves to.
 
 use super::connector::Connector;
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::dns::{HostResolver, ResolveFn};
 use crate::net::{endpoint::Endpoint, url::Address};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -69,7 +69,7 @@ pub(super) async fn once_resolved<T>(attempt: impl AsyncFn() -> Result<T, Backen
         match attempt().await {
             Ok(result) => return result,
             Err(error) => {
-                assert!(error.cause.contains("without an answer") && Instant::now() < deadline, "{error:?}")
+                assert!(error.reason == Reason::SlowLookup && Instant::now() < deadline, "{error:?}")
             }
         }
     }

@@ -11,7 +11,7 @@ use super::age::Age;
 use super::quorum_clock::QuorumClock;
 use super::roster::{Entry, Replacement, Roster};
 use crate::backend::{request::Repair, vote::Vote};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::options::{ClientSettings, Role};
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::{events, sync::Locked};
@@ -118,11 +118,11 @@ impl Members {
         let mut all = self.all.locked();
         match all.iter().position(|member| member.latest_run == run) {
             Some(other) if other != index && all[other].reservation.strong_count() > 0 => {
-                Err(BackendError::refused(SAME_SERVER))
+                Err(BackendError::refused(SAME_SERVER).because(Reason::SameServer))
             }
             Some(other) if other != index => {
                 all[other].latest_run.clear();
-                Err(BackendError::not_sent(CHANGED_URL))
+                Err(BackendError::not_sent(CHANGED_URL).because(Reason::ChangedUrl))
             }
             own => {
                 let reservation = own.and_then(|_| all[index].reservation.upgrade()).unwrap_or_default();
@@ -427,11 +427,11 @@ mod tests {
         let members = Members::new(&ClientOptions::default().resolve().unwrap(), 3);
         let (first, replacement) = (members.reserve(0, "a").unwrap(), members.reserve(0, "a").unwrap());
         drop(first);
-        assert_eq!(members.reserve(1, "a").unwrap_err().cause, SAME_SERVER);
+        assert_eq!(members.reserve(1, "a").unwrap_err().reason, Reason::SameServer);
         drop(replacement);
-        assert_eq!(members.reserve(1, "a").unwrap_err().cause, CHANGED_URL);
+        assert_eq!(members.reserve(1, "a").unwrap_err().reason, Reason::ChangedUrl);
         let _moved = members.reserve(1, "a").unwrap();
-        assert_eq!(members.reserve(0, "a").unwrap_err().cause, SAME_SERVER);
+        assert_eq!(members.reserve(0, "a").unwrap_err().reason, Reason::SameServer);
     }
 
     #[test]
