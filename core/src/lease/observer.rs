@@ -51,17 +51,13 @@ impl Observer for ClientObserver {
 
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification) {
         let Some(client) = self.client() else { return };
-        let waiter = client.wakeups.waiters.locked().get(token).map(|it| (it.keys.clone(), it.sender.clone()));
+        let waiter = client.wakeups.waiters.locked().get(token).map(|it| it.sender.clone());
         let message = match notification {
             Notification::Granted { fence } => Message::Granted { fence },
             Notification::CheckIn(delay) => Message::CheckBy(client.clock.now() + delay),
             Notification::Inquire { ticket } => Message::Inquire { ticket },
         };
-        if let Some((keys, sender)) = waiter {
-            // A notification for another key means "check now": 0.1.3 can move a waiter with `exact_keys` into the queue
-            // of the same name without that option, where it has now lost its entry.
-            let is_ours = key.is_none_or(|key| key == keys.lock);
-            let message = if is_ours { message } else { Message::CheckBy(client.clock.now()) };
+        if let Some(sender) = waiter {
             // This fails only if the wait is ending right now, and then the waiter rolls back anyway.
             let _ = sender.send((server, message));
         } else if let (Message::Granted { .. }, Some(key)) = (message, key) {

@@ -4,7 +4,6 @@
 //! starts with that UUID, so a server can derive the channel from it.
 
 use super::line::Place;
-use crate::backend::keys::Keys;
 use crate::runtime::{clock::Moment, sync::Locked};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, atomic::AtomicBool};
@@ -23,7 +22,6 @@ pub(in crate::lease) enum Message {
 
 /// One waiter, as the backends' events find it.
 pub(in crate::lease) struct Recipient {
-    pub keys: Keys,
     pub place: Place,
     pub is_standby: bool,
     /// Takes a message with the server that it came from.
@@ -39,15 +37,9 @@ pub(in crate::lease) struct Wakeups {
 }
 
 impl Wakeups {
-    pub(in crate::lease) fn register(
-        self: &Arc<Wakeups>,
-        token: &str,
-        keys: &Keys,
-        place: Place,
-        is_standby: bool,
-    ) -> Mailbox {
+    pub(in crate::lease) fn register(self: &Arc<Wakeups>, token: &str, place: Place, is_standby: bool) -> Mailbox {
         let (sender, messages) = mpsc::unbounded_channel();
-        self.waiters.locked().insert(token.to_owned(), Recipient { keys: keys.clone(), place, is_standby, sender });
+        self.waiters.locked().insert(token.to_owned(), Recipient { place, is_standby, sender });
         Mailbox { wakeups: self.clone(), token: token.to_owned(), messages }
     }
 }

@@ -95,7 +95,7 @@ impl<'a> QueuedAcquire<'a> {
             settings,
             line,
             server_ttl: settings.server_ttl(client.settings.drift),
-            mailbox: client.wakeups.register(&token, keys, line.place().clone(), settings.caller.is_standby),
+            mailbox: client.wakeups.register(&token, line.place().clone(), settings.caller.is_standby),
             token,
             ticket,
             entries: entries.collect(),
