@@ -107,7 +107,11 @@ def test_a_fenced_value_of_format_1(db, client):
 
 
 class TestExactKeys:
-    """Formats 1 and 2 store the fence and the label of a lock with `exact_keys` where the lock without that option has them."""
+    """Formats 1 and 2 store the fence of a lock with `exact_keys` where the lock without that option has it. Format 8 has a key for it."""
+
+    @pytest.fixture(params=[f"{KEY}:fence", f"{KEY}:fence:fence"], ids=["format_1", "format_8"])
+    def fence_key(self, request):
+        return request.param
 
     @pytest.fixture(params=["server", "quorum", "cluster"])
     def urls(self, bed, request):
@@ -125,22 +129,22 @@ class TestExactKeys:
             servers = [stack.enter_context(redis.RedisCluster.from_url(urls[0]))]
         return lambda key, value, ttl_ms=TTL_MS: [server.set(key, value, px=ttl_ms) for server in servers]
 
-    def test_an_acquire_continues_above_the_fence(self, client, store, ahead):
-        store(f"{KEY}:fence", ahead)
+    def test_an_acquire_continues_above_the_fence(self, client, store, fence_key, ahead):
+        store(fence_key, ahead)
         assert client.acquire("job").fence > ahead
 
-    def test_a_waiter_continues_above_the_fence_of_a_holder_that_expires(self, client, store, ahead):
-        store(f"{KEY}:fence", ahead)
+    def test_a_waiter_continues_above_the_fence_of_a_holder_that_expires(self, client, store, fence_key, ahead):
+        store(fence_key, ahead)
         store("job", TOKEN, 300)
         assert client.acquire("job").fence > ahead
 
-    def test_a_break_continues_above_the_fence_that_inspect_shows(self, client, store, ahead):
-        store(f"{KEY}:fence", ahead)
+    def test_a_break_continues_above_the_fence_that_inspect_shows(self, client, store, fence_key, ahead):
+        store(fence_key, ahead)
         store("job", TOKEN)
         assert client.inspect("job").fence == ahead < client.break_lock("job") < client.acquire("job").fence
 
-    def test_an_export_is_adopted(self, client, store, ahead):
-        store(f"{KEY}:fence", ahead)
+    def test_an_export_is_adopted(self, client, store, fence_key, ahead):
+        store(fence_key, ahead)
         store("job", TOKEN)
         assert client.names() == ["job"] and client.try_acquire("job") is None
         lease = client.adopt(export_of_format_1(TOKEN, ahead))
