@@ -283,13 +283,9 @@ impl Step<'_> {
 
     fn send_claim(&mut self, i: usize) {
         let reply = self.claim(i);
-        let Client { subscribed, claimed_fence, granted, .. } = self.state.clients[i];
+        let Client { subscribed, claimed_fence, .. } = self.state.clients[i];
         match reply {
-            // Messages that arrived before the reply are read first.
-            Ok(()) if granted[0].max(granted[1]) > claimed_fence => {
-                self.client(i).claimed_fence = granted[0].max(granted[1]);
-                self.client(i).granted = [0, 0];
-            }
+            // The message of a later handoff may still be unread.
             Ok(()) => {
                 self.check_lease_start(i, claimed_fence);
                 self.become_holder(i);

@@ -5,6 +5,8 @@
 pub enum Rule {
     /// A claim succeeds only if the client still has the grant.
     ClaimChecks,
+    /// A reader's claim succeeds only with the fence of the last writer.
+    ReaderClaimsLastFence,
     /// The capacity check counts all requested permits.
     RoomForAll,
     /// A grant has all requested permits or none.

@@ -261,10 +261,14 @@ impl Step<'_> {
         if !self.is_holder(i) && self.has(Rule::ClaimChecks) {
             return Err(0);
         }
-        if self.model.kinds[i].mode == Mode::Write && self.state.fence > self.state.clients[i].claimed_fence {
+        let (mode, is_outdated) = (self.model.kinds[i].mode, self.state.fence > self.state.clients[i].claimed_fence);
+        if is_outdated && mode == Mode::Write {
             return Err(self.state.fence);
         }
         self.add_holder(i);
+        if is_outdated && mode == Mode::Read && self.has(Rule::ReaderClaimsLastFence) {
+            return Err(self.state.fence);
+        }
         Ok(())
     }
 

@@ -194,10 +194,8 @@ impl Walk<'_> {
                 let waiter = &mut self.waiters[i];
                 if reply[0].number() == 2 {
                     waiter.claimed_fence = reply[1].number();
-                } else if after.clients[i].phase == Phase::Claiming {
-                    waiter.claimed_fence = waiter.granted.drain(..).max().unwrap();
                 }
-                return Some((i, reply[0].number() == 1 && after.clients[i].phase != Phase::Claiming));
+                return Some((i, reply[0].number() == 1));
             }
             Event::Release(i) => {
                 let token = self.waiters[i].token.clone();

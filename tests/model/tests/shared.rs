@@ -106,6 +106,11 @@ fn claim_must_check_the_grant() {
 }
 
 #[test]
+fn reader_must_claim_the_fence_of_the_last_writer() {
+    assert_violates(FENCE_ORDER, &[Rule::ReaderClaimsLastFence], "w w r", Faults { pauses: 1, ..NONE });
+}
+
+#[test]
 fn capacity_check_must_count_all_requested_permits() {
     assert_violates(PERMIT_LIMIT, &[Rule::RoomForAll], "3/4 3/4", NONE);
 }

@@ -1,7 +1,7 @@
 //! After a handoff, the waiter must claim the lock within the claim window. Its lease starts only then.
 
 use crate::support::*;
-use quorlock::{ErrorKind::Unavailable, Wait, memory_parts::Reply};
+use quorlock::{ErrorKind::Unavailable, Lock, Wait, memory_parts::Reply};
 use quorlock_sim::case::*;
 
 #[test]
@@ -147,4 +147,58 @@ fn one_late_claim_keeps_the_waiters_place() {
         let lease = takes(500..=510, second).await.unwrap();
         release(&hand_off(&lease, first).await).await;
     });
+}
+
+/// The waiter misses a handoff, and the lock goes to another holder. The waiter reads the old notification only after it has asked again.
+/// Returns the fences of that holder and of the waiter.
+///
+/// The holder releases `release_at` ms after the waiter's link was cut for 3 s. The waiter is then paused again before the next handoff
+/// reaches it, so that it finds the notification and the reply to its claim at the same time.
+async fn fences_after_a_missed_handoff(lock: impl Fn(&Process, bool) -> Lock, release_at: Millis) -> (u64, u64) {
+    let (holder, waiter) = (client().await, client_with(|it| it.server_timeout(secs(10))).await);
+    let first = lock(&holder, true).acquire().await.unwrap();
+    let waiting = waiter.spawn(lock(&waiter, false).acquire());
+    advance(ms(100)).await;
+    let second = holder.spawn(lock(&holder, true).acquire());
+    advance(ms(100)).await;
+    set_distance(&waiter, ms(10));
+    let start = Stopwatch::start();
+    waiter.partition(secs(3));
+    release(&first).await;
+    let second = second.await.unwrap();
+    start.advance_to(release_at).await;
+    release(&second).await;
+    advance(ms(7)).await;
+    waiter.pause(ms(100));
+    (second.fence(), takes(0..=250, waiting).await.unwrap().fence())
+}
+
+/// The lock is free when the waiter asks again, or is handed to it around its claim.
+fn release_times() -> impl Iterator<Item = Millis> {
+    std::iter::once(2_800).chain((2_992..3_048).step_by(4))
+}
+
+#[test]
+fn a_reader_that_missed_a_handoff_gets_the_fence_of_the_last_writer() {
+    let lock = |client: &Process, writes: bool| {
+        let lock = client.rw_lock("a").unwrap();
+        if writes { lock.write() } else { lock.read() }
+    };
+    for release_at in release_times() {
+        cases(ONE_AND_THREE, async || {
+            let (writer, reader) = fences_after_a_missed_handoff(lock, release_at).await;
+            assert!(reader >= writer, "outdated fence: {reader} after {writer}, released at {release_at}");
+        });
+    }
+}
+
+#[test]
+fn a_permit_that_missed_a_handoff_gets_a_fence_above_the_last_holders() {
+    let permit = |client: &Process, _| client.semaphore("a", 1).unwrap().permit();
+    for release_at in release_times() {
+        case(Single, async || {
+            let (earlier, later) = fences_after_a_missed_handoff(permit, release_at).await;
+            assert!(later > earlier, "outdated fence: {later} after {earlier}, released at {release_at}");
+        });
+    }
 }

@@ -175,19 +175,31 @@ fn majority_confirmation(trace: &Trace) -> Verdict {
 pub fn fence_order(trace: &Trace) -> Verdict {
     // The completion time and the fence of each earlier grant.
     let mut earlier: BTreeMap<Name, Vec<(Us, u64)>> = BTreeMap::new();
+    let mut first_deadlines = BTreeMap::new();
+    for (_, event) in trace.events() {
+        if let Event::Valid { call, until, .. } = *event {
+            first_deadlines.entry(call).or_insert(until);
+        }
+    }
     for (at, event) in trace.events() {
-        let (began, fence, names, mode) = match *event {
+        let (began, fence, names, call) = match *event {
             Event::Granted { call, fence } if !trace.calls[&call].mode.is_transfer() => {
                 let record = &trace.calls[&call];
-                (record.requested_at, fence, record.tokens.keys().copied().collect(), Some(record.mode))
+                (record.requested_at, fence, record.tokens.keys().copied().collect(), Some(call))
             }
             Event::Broken { name, began, fence } => (began, fence, vec![name], None),
             _ => continue,
         };
-        // Shared leases, and those whose process was paused before the call returned, are ordered only if their calls do not overlap.
-        let in_turn = mode == Some(Mode::Exclusive)
-            && ![Guarantee::Exclusion, Guarantee::LossNotification].iter().any(|of| trace.excused(*of, began, at));
+        let mode = call.map(|call| trace.calls[&call].mode);
         let reads = mode == Some(Mode::Read);
+        // Permits, and writers whose process was paused before the call returned, are ordered only if their calls do not overlap.
+        let in_turn = match mode {
+            Some(Mode::Exclusive) => !trace.excused(Guarantee::LossNotification, began, at),
+            // However long it was paused, a reader that has a valid lease comes after every writer so far.
+            Some(Mode::Read) => call.and_then(|call| first_deadlines.get(&call)).is_some_and(|until| *until > at),
+            _ => false,
+        };
+        let in_turn = in_turn && !trace.excused(Guarantee::Exclusion, began, at);
         for name in names {
             let earlier = earlier.entry(name).or_default();
             if trace.excused(Guarantee::Fences, began, at) {

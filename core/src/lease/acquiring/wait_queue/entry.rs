@@ -38,6 +38,8 @@ pub(super) struct QueueEntry {
     pub rank: Option<u32>,
     /// Whether the server has ever replied that others have the lock.
     pub was_busy: bool,
+    /// How often the server has put us into its queue.
+    pub joins: u32,
     /// The connection on which the last acquire was sent, if we were subscribed on it.
     pub sent_on: Option<u64>,
     /// The connection on which our queue entry was last restored.
@@ -68,6 +70,7 @@ impl QueueEntry {
             state: State::Absent,
             rank: None,
             was_busy: false,
+            joins: 0,
             sent_on: None,
             requeued_on: None,
             next_check: Some(first_check),
@@ -95,6 +98,11 @@ impl QueueEntry {
     /// Whether the handoff with this fence needs no claim any more.
     pub(super) fn has_claimed(&self, fence: u64) -> bool {
         matches!(self.state, State::Claimed(claimed) if claimed >= fence)
+    }
+
+    /// Whether the server may have queued us more than once. A notification can then be about an earlier handoff, which has expired.
+    pub(super) fn may_have_rejoined(&self) -> bool {
+        self.joins > 1 || self.in_doubt || self.connection() != self.sent_on
     }
 
     /// When to send the next acquire, on the same connection.

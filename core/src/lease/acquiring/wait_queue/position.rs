@@ -188,6 +188,7 @@ impl QueuedAcquire<'_> {
         entry.inquired &= !queued;
         entry.state = if queued { State::Queued } else { State::Absent };
         entry.was_busy = true;
+        entry.joins = entry.joins.saturating_add((queued && !busy.was_queued).into());
         let earlier_rank = std::mem::replace(&mut entry.rank, busy.rank.filter(|_| busy.upkeep != Upkeep::Unwatched));
         let has_advanced = entry.rank.is_some() && entry.rank < earlier_rank;
         let delay = match busy.expiry {
@@ -221,6 +222,10 @@ impl QueuedAcquire<'_> {
         match message {
             _ if entry.in_flight.is_some() => entry.deferred.push(message),
             Message::Granted { fence } if entry.has_claimed(fence) => {}
+            // A server cannot tell that a permit's claim has the fence of an earlier handoff. The reply to an acquire has a new one.
+            Message::Granted { .. } if matches!(self.keys.mode, Mode::Permits { .. }) && entry.may_have_rejoined() => {
+                (entry.is_woken, entry.next_check) = (true, Some(Instant::now()));
+            }
             Message::Granted { fence } => {
                 self.on_granted(server, fence);
                 // Without a majority there is no claim. An acquire then shows the server in time that this client is alive.
