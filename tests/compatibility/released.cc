@@ -44,9 +44,16 @@ void calls(quorlock_call *handle) {
     RETURNS(pending.finish(), lease);
 }
 
+static_assert(movable<optional_lease> && std::is_base_of_v<std::optional<lease>, optional_lease>);
+
+void optional_leases(lease &&owned, std::optional<lease> &&plain) {
+    const optional_lease empty, none = std::nullopt, granted = std::move(owned), converted = std::move(plain);
+    if (granted && !empty && !none && converted.has_value()) granted->ensure_held();
+}
+
 template <class... Options> void acquires(const client &locks, const std::string &name, const Options &...options) {
     RETURNS(locks.acquire(name, options...), lease);
-    static_assert(std::is_convertible_v<decltype(locks.try_acquire(name, options...)), std::optional<lease>>);
+    RETURNS(locks.try_acquire(name, options...), optional_lease);
     RETURNS(locks.acquire_all({name, name}, options...), lease);
     RETURNS(locks.acquire_permit(name, 2, options...), lease);
     RETURNS(locks.acquire_read(name, options...), lease);

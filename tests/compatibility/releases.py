@@ -6,7 +6,7 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-LAST_RELEASE = "69b566cb"
+LAST_RELEASE = "da7ab3d4"
 
 
 def run(*command, check=True, **options):

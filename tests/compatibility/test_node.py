@@ -41,7 +41,6 @@ def copy_package(folder):
 def type_breaks(release, package):
     """Compiles the release's type tests in a copy of the package."""
     shutil.copytree(release / "bindings-node/tests/types", package / "tests/released")
-    edit(package / "tests/released/sql.ts", ("@photostructure/sqlite", "node:sqlite"))
     config = {"extends": "./tsconfig.json", "compilerOptions": {"skipLibCheck": True}, "files": [], "include": ["released"]}
     (package / "tests/released.json").write_text(json.dumps(config))
     done = run(NODE_MODULES / ".bin/tsc", "-p", "tests/released.json", cwd=package, check=False)

@@ -203,7 +203,7 @@ def test_breaks_are_reported_but_not_hidden_items_or_new_options(release, tree):
         ("impl From<Duration> for Wait", "#[cfg(any())] impl From<Duration> for Wait"),
     )
     edit(source / "bridge.rs", ("pub fn keep_until_exit(", "pub(crate) fn keep_until_exit("), ("(signal: i32)", "(signal: i64)"))
-    edit(source / "lease/handle/loss.rs", ("pub async fn ended(", "pub(crate) async fn ended("))
+    edit(source / "lease/handle/loss.rs", ("pub async fn wait_lost(", "pub(crate) async fn wait_lost("))
     edit(source / "primitives/semaphore.rs", ("pub fn permits(", "pub(crate) fn permits("))
     edit(source / "primitives/lock.rs", ("pub fn name(&self)", "pub fn name(&self, _full: bool)"))
     edit(source / "error/mod.rs", ("pub struct ServerReport {", "pub struct ServerReport { pub added: u8,"))

@@ -71,8 +71,7 @@ def test_the_permits_of_both_versions_add_up(first, second, kinds):
     assert first.is_excluded(kinds[1]) and second.is_excluded(kinds[1])
 
 
-# With `exact_keys` on Redis, each version has its own queue.
-@cases(kinds=[("lock",), ("write",), ("only_permit",)], exact_keys=[False])
+@cases(kinds=[("lock",), ("write",), ("only_permit",)])
 def test_waiters_are_served_in_fifo_order(connect, ordered_peers, kinds):
     users = [connect(peer) for peer in ordered_peers * 2]
     holds = [users[0].acquire(*kinds), *(user.enqueue(*kinds) for user in users[1:])]
@@ -155,8 +154,8 @@ def test_a_lock_of_the_other_version_is_listed(first, second):
     assert second("client.names(name) == [name]")
 
 
-# The released version lists such a lock by a key that the current one does not write. ZooKeeper lists none.
+# ZooKeeper lists no lock with `exact_keys`.
 @cases(REDIS, exact_keys=[True])
-def test_a_lock_of_the_released_version_with_exact_keys_is_listed(connect, peers):
-    connect(peers["released"]).acquire("lock")
-    assert connect(peers["current"])("client.names(name) == [name]")
+def test_a_lock_of_the_other_version_with_exact_keys_is_listed(first, second):
+    first.acquire("lock")
+    assert second("client.names(name) == [name]")

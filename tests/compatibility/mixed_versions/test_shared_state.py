@@ -32,19 +32,17 @@ def test_a_run_once_result_reaches_waiters_and_later_callers(first, second):
 
 
 @cases()
-def test_a_string_is_text_to_the_current_version_only_if_it_has_stored_it(connect, peers):
-    released, current = connect(peers["released"]), connect(peers["current"])
-    run = "repr(client.run_once(name + job, keep=600).run(lambda _: 'größe'))"
-    assert [current(run, job="/new"), released(run, job="/new"), current(run, job="/new")] == ["'größe'", repr("größe".encode()), "'größe'"]
-    released(run, job="/old")
-    assert current(run, job="/old") == repr("größe".encode())
+@pytest.mark.parametrize("value", ["größe", "größe".encode()], ids=["text", "bytes"])
+def test_a_result_keeps_its_type(first, second, value):
+    run = "repr(client.run_once(name, keep=600).run(lambda _: {!r}))"
+    assert first(run.format(value)) == second(run.format("again")) == repr(value)
 
 
 @cases()
-def test_a_job_whose_result_was_not_stored_is_done_for_the_released_version(connect, peers):
-    released, current = connect(peers["released"]), connect(peers["current"])
-    assert current("len(client.run_once(name, keep=600).run(lambda _: 'x' * 70_000))") == 70_000
-    assert released("[(outcome := client.run_once(name, keep=600).attempt(lambda _: 'again')).how, outcome.value]") == ["kept", None]
+def test_a_job_whose_result_was_not_stored_does_not_run_again(first, second):
+    assert first("len(client.run_once(name, keep=600).run(lambda _: 'x' * 70_000))") == 70_000
+    with pytest.raises(PeerError, match="ResultNotStoredError"):
+        second("client.run_once(name, keep=600).run(lambda _: 'again')")
 
 
 @cases()
@@ -95,13 +93,12 @@ def test_a_reservation_delays_the_other_version_until_it_is_cancelled(first, sec
 
 
 @cases(REDIS)
-def test_the_released_version_uses_a_bucket_that_has_two_periods(connect, peers):
-    released, current = connect(peers["released"]), connect(peers["current"])
+def test_a_bucket_with_two_periods_counts_the_tokens_of_both_versions(first, second):
     take = "[(decision := client.rate_limit(name, 10, per).take(n)).allowed, decision.remaining]"
-    assert current(take, per=7 * DAY, n=2) == [True, 8]
-    assert current(take, per=DAY, n=2) == [True, 6]
-    assert released(take, per=DAY, n=6) == [True, 0]
-    assert current(take, per=DAY, n=1) == current(take, per=7 * DAY, n=1) == [False, 0]
+    assert first(take, per=7 * DAY, n=2) == [True, 8]
+    assert first(take, per=DAY, n=2) == [True, 6]
+    assert second(take, per=DAY, n=6) == [True, 0]
+    assert first(take, per=DAY, n=1) == first(take, per=7 * DAY, n=1) == [False, 0]
 
 
 @cases(["redis"], exact_keys=[False])
