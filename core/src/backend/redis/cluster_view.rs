@@ -18,7 +18,7 @@ const LACKS_NODES: Risk = Risk::new(
 pub(super) struct ClusterView(String);
 
 /// The line of a primary that has slots.
-struct Primary<'a> {
+struct PrimaryLine<'a> {
     is_this_node: bool,
     /// When this node last had an answer from it, by this node's clock.
     heard_at: Duration,
@@ -40,13 +40,13 @@ impl ClusterView {
         Ok(ClusterView(into_string(reply?)))
     }
 
-    fn primaries(&self) -> impl Iterator<Item = Primary<'_>> {
+    fn primaries(&self) -> impl Iterator<Item = PrimaryLine<'_>> {
         self.0.lines().filter_map(|line| {
             let fields: Vec<_> = line.splitn(9, ' ').collect();
             let [_id, _address, flags, _primary, _ping, pong, _epoch, link, slots] = fields[..] else { return None };
             let heard_at = Duration::from_millis(pong.parse().ok()?);
             let is_connected = link == "connected" && !flags.contains("fail");
-            Some(Primary { is_this_node: flags.contains("myself"), heard_at, is_connected, slots })
+            Some(PrimaryLine { is_this_node: flags.contains("myself"), heard_at, is_connected, slots })
         })
     }
 
@@ -63,7 +63,8 @@ impl ClusterView {
 
     /// Whether this node is connected to most primaries, and has heard from them after `since`, by its own clock.
     pub(super) fn has_majority(&self, since: Duration) -> bool {
-        let is_heard = |primary: &Primary| primary.is_this_node || (primary.is_connected && primary.heard_at > since);
+        let is_heard =
+            |primary: &PrimaryLine| primary.is_this_node || (primary.is_connected && primary.heard_at > since);
         2 * self.primaries().filter(is_heard).count() > self.primaries().count()
     }
 }

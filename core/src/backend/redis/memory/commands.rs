@@ -1,14 +1,14 @@
 //! The commands that an in-process server supports: those that the scripts use, and common ones for transactions.
 //! `tests/rust/redis/memory_engine.rs` compares each with a real server.
 
-use super::keyspace::{Content, Entry, Keyspace, by_score};
-use super::resp::{Bytes, Reply};
+use super::keyspace::{Content, Keyspace, StoredKey, by_score};
+use super::resp::{Bytes, Frame};
 use crate::backend::redis::scan;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// A reply, or an error message.
-type Outcome<T = Reply> = Result<T, &'static str>;
+type CommandResult<T = Frame> = Result<T, &'static str>;
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 const SYNTAX: &str = "ERR syntax error";
@@ -39,34 +39,34 @@ pub(super) fn command_info(name: &str) -> Option<(Option<Content>, bool)> {
     })
 }
 
-pub(super) fn unknown_command(name: &str) -> Reply {
-    Reply::Error(format!("ERR unknown command '{name}': not supported by memory://"))
+pub(super) fn unknown_command(name: &str) -> Frame {
+    Frame::Error(format!("ERR unknown command '{name}': not supported by memory://"))
 }
 
 impl Keyspace {
     /// Runs a command. Its name must be in upper case.
-    pub(super) fn run(&mut self, name: &str, args: &[Bytes]) -> Reply {
+    pub(super) fn run(&mut self, name: &str, args: &[Bytes]) -> Frame {
         let Some((kind, writes)) = command_info(name) else { return unknown_command(name) };
         if writes && self.read_only {
-            return Reply::Error("READONLY You can't write against a read only replica.".to_owned());
+            return Frame::Error("READONLY You can't write against a read only replica.".to_owned());
         }
         self.writes += u64::from(writes);
         let outcome = match (kind, args) {
             (Some(empty), [key, args @ ..]) => self.run_typed(key, empty, writes, name, args),
             _ => self.run_generic(name, args),
         };
-        outcome.unwrap_or_else(|error| Reply::Error(error.to_owned()))
+        outcome.unwrap_or_else(|error| Frame::Error(error.to_owned()))
     }
 
-    fn run_generic(&mut self, name: &str, args: &[Bytes]) -> Outcome {
+    fn run_generic(&mut self, name: &str, args: &[Bytes]) -> CommandResult {
         let now = self.now_ms();
         Ok(match (name, args) {
             ("GET", [key]) => or_nil(self.string(key)?),
-            ("MGET", [_, ..]) => Reply::List(args.iter().map(|key| or_nil(self.string(key).ok().flatten())).collect()),
+            ("MGET", [_, ..]) => Frame::List(args.iter().map(|key| or_nil(self.string(key).ok().flatten())).collect()),
             ("SET", [key, value, options @ ..]) => self.set(key, value, options)?,
             ("MSET", _) => {
                 pairs(args)?.iter().try_for_each(|[key, value]| self.set(key, value, &[]).map(drop))?;
-                Reply::ok()
+                Frame::ok()
             }
             ("INCR", [key]) => self.increment(key, 1)?,
             ("DECR", [key]) => self.increment(key, -1)?,
@@ -75,40 +75,40 @@ impl Keyspace {
             ("EXISTS", [_, ..]) => count(args, |key| self.get(key).is_some()),
             ("DEL" | "UNLINK", [_, ..]) => count(args, |key| self.remove(key).is_some()),
             ("TYPE", [key]) => {
-                Reply::Status(self.get(key).map_or("none", |entry| entry.content.type_name()).to_owned())
+                Frame::Status(self.get(key).map_or("none", |entry| entry.content.type_name()).to_owned())
             }
             ("RENAME", [from, to]) => {
                 let entry = self.remove(from).ok_or("ERR no such key")?;
                 self.insert(to, entry);
-                Reply::ok()
+                Frame::ok()
             }
-            ("PTTL" | "TTL", [key]) => Reply::Int(match self.get(key).map(|entry| entry.expires_at_ms) {
+            ("PTTL" | "TTL", [key]) => Frame::Int(match self.get(key).map(|entry| entry.expires_at_ms) {
                 None => -2,
                 Some(None) => -1,
                 Some(Some(at)) if name == "TTL" => (at - now + 500) / 1000,
                 Some(Some(at)) => at - now,
             }),
-            ("PERSIST", [key]) => Reply::Int(self.set_expiry(key, None).flatten().is_some().into()),
+            ("PERSIST", [key]) => Frame::Int(self.set_expiry(key, None).flatten().is_some().into()),
             ("PEXPIRE" | "EXPIRE", [key, time]) => {
                 let at = self.expiry_time(time, name == "EXPIRE")?;
-                Reply::Int(self.set_expiry(key, Some(at)).is_some().into())
+                Frame::Int(self.set_expiry(key, Some(at)).is_some().into())
             }
             ("TIME", []) => strings([self.now_us / 1_000_000, self.now_us % 1_000_000].map(|part| part.to_string())),
             ("SCAN", [_, option, pattern, ..]) if option == b"MATCH" => self.scan(pattern)?,
-            ("PING", []) => Reply::Status("PONG".to_owned()),
+            ("PING", []) => Frame::Status("PONG".to_owned()),
             ("PUBLISH", [channel, message]) => {
                 self.published.push((channel.clone(), message.clone()));
-                Reply::Int(self.subscribers(channel).count() as i64)
+                Frame::Int(self.subscribers(channel).count() as i64)
             }
             ("PUBSUB", [what, channel]) if what.eq_ignore_ascii_case(b"NUMSUB") => {
-                Reply::List(vec![Reply::text(channel), Reply::Int(self.subscribers(channel).count() as i64)])
+                Frame::List(vec![Frame::text(channel), Frame::Int(self.subscribers(channel).count() as i64)])
             }
             _ => return Err(SYNTAX),
         })
     }
 
     /// Lists all keys in one batch. It supports only the client's own patterns: an escaped prefix, and `*`.
-    fn scan(&mut self, pattern: &[u8]) -> Outcome {
+    fn scan(&mut self, pattern: &[u8]) -> CommandResult {
         let pattern = str::from_utf8(pattern).map_err(|_| SYNTAX)?;
         let prefix: String = pattern.chars().skip(1).step_by(2).collect();
         if pattern != scan::pattern(&prefix) {
@@ -116,18 +116,18 @@ impl Keyspace {
         }
         self.remove_expired();
         let keys = self.keys.keys().filter(|key| key.starts_with(prefix.as_bytes()));
-        Ok(Reply::List(vec![Reply::text("0"), Reply::List(keys.map(Reply::text).collect())]))
+        Ok(Frame::List(vec![Frame::text("0"), Frame::List(keys.map(Frame::text).collect())]))
     }
 
-    fn string(&mut self, key: &[u8]) -> Outcome<Option<&Bytes>> {
+    fn string(&mut self, key: &[u8]) -> CommandResult<Option<&Bytes>> {
         match self.get(key) {
-            Some(Entry { content: Content::Text(text), .. }) => Ok(Some(text)),
+            Some(StoredKey { content: Content::Text(text), .. }) => Ok(Some(text)),
             Some(_) => Err(WRONG_TYPE),
             None => Ok(None),
         }
     }
 
-    fn set(&mut self, key: &[u8], value: &[u8], options: &[Bytes]) -> Outcome {
+    fn set(&mut self, key: &[u8], value: &[u8], options: &[Bytes]) -> CommandResult {
         let old = self.get(key).map(|entry| entry.expires_at_ms);
         let (mut expiry, mut should_set, mut old_value) = (None, true, None);
         let mut options = options.iter();
@@ -145,39 +145,39 @@ impl Keyspace {
             }
         }
         if should_set {
-            self.insert(key, Entry { content: Content::Text(value.to_vec()), expires_at_ms: expiry });
+            self.insert(key, StoredKey { content: Content::Text(value.to_vec()), expires_at_ms: expiry });
         }
-        Ok(old_value.unwrap_or_else(|| if should_set { Reply::ok() } else { Reply::Nil }))
+        Ok(old_value.unwrap_or_else(|| if should_set { Frame::ok() } else { Frame::Nil }))
     }
 
-    fn increment(&mut self, key: &[u8], n: i128) -> Outcome {
+    fn increment(&mut self, key: &[u8], n: i128) -> CommandResult {
         let sum = sum(self.string(key)?, n)?;
         self.set(key, sum.to_string().as_bytes(), &[b"KEEPTTL".to_vec()])?;
-        Ok(Reply::Int(sum))
+        Ok(Frame::Int(sum))
     }
 
     /// Converts a TTL to an expiry time in ms.
-    fn expiry_time(&self, time: &[u8], in_seconds: bool) -> Outcome<i64> {
+    fn expiry_time(&self, time: &[u8], in_seconds: bool) -> CommandResult<i64> {
         let ms = parse_int(time)?.checked_mul(if in_seconds { 1000 } else { 1 });
         ms.and_then(|ms| ms.checked_add(self.now_ms())).ok_or(INVALID_EXPIRY)
     }
 
     /// Sets the key's expiry time and returns the old one, or `None` if the key does not exist.
     fn set_expiry(&mut self, key: &[u8], expiry: Option<i64>) -> Option<Option<i64>> {
-        let Entry { content, expires_at_ms: old } = self.remove(key)?;
+        let StoredKey { content, expires_at_ms: old } = self.remove(key)?;
         if expiry.is_none_or(|at| at > self.now_ms()) {
-            self.insert(key, Entry { content, expires_at_ms: expiry });
+            self.insert(key, StoredKey { content, expires_at_ms: expiry });
         }
         Some(old)
     }
 
     /// Runs a command for one type of value. A missing key counts as empty, and a collection that becomes empty is deleted.
-    fn run_typed(&mut self, key: &[u8], mut empty: Content, writes: bool, name: &str, args: &[Bytes]) -> Outcome {
+    fn run_typed(&mut self, key: &[u8], mut empty: Content, writes: bool, name: &str, args: &[Bytes]) -> CommandResult {
         let should_exist = |content: &Content| content.size() > 0 || matches!(content, Content::Text(_));
-        let Some(Entry { content, .. }) = self.get(key) else {
+        let Some(StoredKey { content, .. }) = self.get(key) else {
             let reply = empty.run(name, args)?;
             if writes && should_exist(&empty) {
-                self.insert(key, Entry { content: empty, expires_at_ms: None });
+                self.insert(key, StoredKey { content: empty, expires_at_ms: None });
             }
             return Ok(reply);
         };
@@ -195,16 +195,16 @@ impl Keyspace {
 }
 
 impl Content {
-    fn run(&mut self, name: &str, args: &[Bytes]) -> Outcome {
+    fn run(&mut self, name: &str, args: &[Bytes]) -> CommandResult {
         use Content::{Hash, List, Set, Sorted, Text};
         Ok(match (self, name, args) {
-            (any, "STRLEN" | "HLEN" | "LLEN" | "SCARD" | "ZCARD", []) => Reply::Int(any.size() as i64),
+            (any, "STRLEN" | "HLEN" | "LLEN" | "SCARD" | "ZCARD", []) => Frame::Int(any.size() as i64),
             (Text(text), "APPEND", [more]) => {
                 text.extend(more);
-                Reply::Int(text.len() as i64)
+                Frame::Int(text.len() as i64)
             }
             (Hash(hash), "HGET", [field]) => or_nil(hash.get(field)),
-            (Hash(hash), "HMGET", [_, ..]) => Reply::List(args.iter().map(|field| or_nil(hash.get(field))).collect()),
+            (Hash(hash), "HMGET", [_, ..]) => Frame::List(args.iter().map(|field| or_nil(hash.get(field))).collect()),
             (Hash(hash), "HGETALL", []) => strings(hash.iter().flat_map(|(field, value)| [field, value])),
             (Hash(hash), "HEXISTS", [_]) => count(args, |field| hash.contains_key(field)),
             (Hash(hash), "HSET", _) => {
@@ -214,12 +214,12 @@ impl Content {
             (Hash(hash), "HINCRBY", [field, n]) => {
                 let sum = sum(hash.get(field), parse_int(n)?.into())?;
                 hash.insert(field.clone(), sum.to_string().into_bytes());
-                Reply::Int(sum)
+                Frame::Int(sum)
             }
             (List(list), "LPUSH" | "RPUSH", [_, ..]) => {
                 let push = if name == "LPUSH" { VecDeque::push_front } else { VecDeque::push_back };
                 args.iter().for_each(|item| push(list, item.clone()));
-                Reply::Int(list.len() as i64)
+                Frame::Int(list.len() as i64)
             }
             (List(list), "LPOP", []) => or_nil(list.pop_front()),
             (List(list), "RPOP", []) => or_nil(list.pop_back()),
@@ -230,7 +230,7 @@ impl Content {
             (Set(set), "SMEMBERS", []) => strings(&*set),
             (Sorted(set), "ZADD", _) => {
                 let added = pairs(args)?.iter().map(|[number, member]| Ok((member, score(number)?)));
-                let added = added.collect::<Outcome<Vec<_>>>()?;
+                let added = added.collect::<CommandResult<Vec<_>>>()?;
                 count(&added, |(member, score)| set.insert(member.to_vec(), *score).is_none())
             }
             (Sorted(set), "ZREM", [_, ..]) => count(args, |member| set.remove(member).is_some()),
@@ -238,7 +238,7 @@ impl Content {
             (Sorted(set), "ZRANK", [member]) => by_score(set)
                 .iter()
                 .position(|(it, _)| *it == member)
-                .map_or(Reply::Nil, |rank| Reply::Int(rank as i64)),
+                .map_or(Frame::Nil, |rank| Frame::Int(rank as i64)),
             (Sorted(set), "ZRANGE", [first, last, options @ ..]) => {
                 range_reply(&by_score(set)[index_range(first, last, set.len())?], options)?
             }
@@ -252,7 +252,7 @@ impl Content {
     }
 }
 
-fn range_reply(found: &[(&Bytes, f64)], options: &[Bytes]) -> Outcome {
+fn range_reply(found: &[(&Bytes, f64)], options: &[Bytes]) -> CommandResult {
     let names = found.iter().map(|(member, _)| member);
     Ok(match options {
         [] => strings(names),
@@ -267,44 +267,44 @@ fn range_reply(found: &[(&Bytes, f64)], options: &[Bytes]) -> Outcome {
 }
 
 /// Converts inclusive indexes to a range within `size` items. A negative index counts from the end.
-fn index_range(first: &[u8], last: &[u8], size: usize) -> Outcome<Range<usize>> {
+fn index_range(first: &[u8], last: &[u8], size: usize) -> CommandResult<Range<usize>> {
     let size = size as i64;
     let [first, last] = [parse_int(first)?, parse_int(last)?].map(|at| if at < 0 { at + size } else { at.min(size) });
     let end = (last + 1).clamp(0, size);
     Ok(first.clamp(0, end) as usize..end as usize)
 }
 
-fn pairs(args: &[Bytes]) -> Outcome<&[[Bytes; 2]]> {
+fn pairs(args: &[Bytes]) -> CommandResult<&[[Bytes; 2]]> {
     match args.as_chunks() {
         (pairs @ [_, ..], []) => Ok(pairs),
         _ => Err(SYNTAX),
     }
 }
 
-pub(super) fn parse_int(arg: &[u8]) -> Outcome<i64> {
+pub(super) fn parse_int(arg: &[u8]) -> CommandResult<i64> {
     let canonical = !matches!(arg, [b'+', ..] | [b'0', _, ..] | [b'-', b'0', ..]);
     let number = str::from_utf8(arg).ok().and_then(|text| text.parse().ok());
     number.filter(|_| canonical).ok_or("ERR value is not an integer or out of range")
 }
 
-fn score(arg: &[u8]) -> Outcome<f64> {
+fn score(arg: &[u8]) -> CommandResult<f64> {
     let number = str::from_utf8(arg).ok().and_then(|text| text.parse::<f64>().ok());
     number.filter(|number| !number.is_nan()).ok_or("ERR value is not a valid float")
 }
 
-fn sum(value: Option<&Bytes>, n: i128) -> Outcome<i64> {
+fn sum(value: Option<&Bytes>, n: i128) -> CommandResult<i64> {
     let value = value.map_or(Ok(0), |value| parse_int(value))?;
     i64::try_from(i128::from(value) + n).or(Err("ERR increment or decrement would overflow"))
 }
 
-fn or_nil(text: Option<impl AsRef<[u8]>>) -> Reply {
-    text.map_or(Reply::Nil, Reply::text)
+fn or_nil(text: Option<impl AsRef<[u8]>>) -> Frame {
+    text.map_or(Frame::Nil, Frame::text)
 }
 
-fn strings(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Reply {
-    Reply::List(strings.into_iter().map(Reply::text).collect())
+fn strings(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Frame {
+    Frame::List(strings.into_iter().map(Frame::text).collect())
 }
 
-fn count<T>(items: &[T], mut matches: impl FnMut(&T) -> bool) -> Reply {
-    Reply::Int(items.iter().filter(|item| matches(item)).count() as i64)
+fn count<T>(items: &[T], mut matches: impl FnMut(&T) -> bool) -> Frame {
+    Frame::Int(items.iter().filter(|item| matches(item)).count() as i64)
 }

@@ -3,7 +3,7 @@
 use super::commands::{command_info, parse_int, unknown_command};
 use super::keyspace::Keyspace;
 use super::lua::Interpreter;
-use super::resp::{Bytes, Reply};
+use super::resp::{Bytes, Frame};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A server without I/O or a clock: it takes a command and returns the reply. Connections are identified by numbers.
@@ -19,11 +19,11 @@ pub struct Engine {
 
 impl Engine {
     /// Runs a command. Its name must be in upper case.
-    pub fn run(&mut self, lua: &mut Interpreter, connection: u64, command: &[Bytes]) -> Reply {
+    pub fn run(&mut self, lua: &mut Interpreter, connection: u64, command: &[Bytes]) -> Frame {
         let (name, args) = (&*String::from_utf8_lossy(&command[0]), &command[1..]);
         if let Some(queued) = self.queued.get_mut(&connection).filter(|_| !matches!(name, "EXEC" | "DISCARD")) {
             queued.push(command.to_vec());
-            return if can_be_queued(command) { Reply::Status("QUEUED".to_owned()) } else { unknown_command(name) };
+            return if can_be_queued(command) { Frame::Status("QUEUED".to_owned()) } else { unknown_command(name) };
         }
         match (name, args) {
             ("EVAL", [text, rest @ ..]) => match lua.load(text) {
@@ -38,51 +38,51 @@ impl Engine {
                 let (subscription, subscribes) = ((channel.clone(), connection), name == "SUBSCRIBE");
                 self.keyspace.subscriptions.retain(|other| *other != subscription);
                 self.keyspace.subscriptions.extend(subscribes.then_some(subscription));
-                let kind = Reply::text(name.to_ascii_lowercase());
-                Reply::Push(vec![kind, Reply::text(channel), Reply::Int(subscribes.into())])
+                let kind = Frame::text(name.to_ascii_lowercase());
+                Frame::Push(vec![kind, Frame::text(channel), Frame::Int(subscribes.into())])
             }
             ("WATCH", keys) => {
                 for key in keys {
                     self.keyspace.get(key);
                     self.keyspace.watched.push((Some(key.clone()), connection));
                 }
-                Reply::ok()
+                Frame::ok()
             }
             ("MULTI", []) => {
                 self.queued.insert(connection, Vec::new());
-                Reply::ok()
+                Frame::ok()
             }
             ("UNWATCH" | "DISCARD", []) => {
                 self.end_transaction(connection);
-                Reply::ok()
+                Frame::ok()
             }
             ("EXEC", []) => match self.end_transaction(connection) {
                 Some(queued) if queued.iter().all(|command| can_be_queued(command)) => {
-                    Reply::List(queued.iter().map(|command| self.run(lua, connection, command)).collect())
+                    Frame::List(queued.iter().map(|command| self.run(lua, connection, command)).collect())
                 }
-                Some(_) => Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()),
-                None => Reply::Nil,
+                Some(_) => Frame::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()),
+                None => Frame::Nil,
             },
             ("COMMAND", [_, name]) => {
                 let known = command_info(&String::from_utf8_lossy(name).to_ascii_uppercase()).map(|(_, writes)| {
-                    let flag = Reply::Status(if writes { "write" } else { "readonly" }.to_owned());
-                    Reply::List(vec![Reply::text(name), Reply::Int(-1), Reply::List(vec![flag])])
+                    let flag = Frame::Status(if writes { "write" } else { "readonly" }.to_owned());
+                    Frame::List(vec![Frame::text(name), Frame::Int(-1), Frame::List(vec![flag])])
                 });
-                Reply::List(vec![known.unwrap_or(Reply::Nil)])
+                Frame::List(vec![known.unwrap_or(Frame::Nil)])
             }
-            ("HELLO" | "CLIENT", _) => Reply::ok(),
+            ("HELLO" | "CLIENT", _) => Frame::ok(),
             _ => self.keyspace.run(name, args),
         }
     }
 
     /// `params` are the number of keys, the keys, and the script's arguments.
-    fn run_script(&mut self, lua: &Interpreter, hash: &[u8], params: &[Bytes]) -> Reply {
+    fn run_script(&mut self, lua: &Interpreter, hash: &[u8], params: &[Bytes]) -> Frame {
         if !self.scripts.contains(hash) {
-            return Reply::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned());
+            return Frame::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned());
         }
         match params.split_first().and_then(|(keys, rest)| rest.split_at_checked(parse_int(keys).ok()? as usize)) {
             Some((keys, args)) => lua.run(hash, keys, args, &mut self.keyspace),
-            None => Reply::Error("ERR Number of keys can't be greater than number of args".to_owned()),
+            None => Frame::Error("ERR Number of keys can't be greater than number of args".to_owned()),
         }
     }
 
@@ -97,8 +97,8 @@ impl Engine {
     }
 
     /// Returns a push of the message for each subscribed connection.
-    pub fn pushes(&self, channel: &[u8], message: &[u8]) -> Vec<(u64, Reply)> {
-        let push = || Reply::Push(vec![Reply::text("message"), Reply::text(channel), Reply::text(message)]);
+    pub fn pushes(&self, channel: &[u8], message: &[u8]) -> Vec<(u64, Frame)> {
+        let push = || Frame::Push(vec![Frame::text("message"), Frame::text(channel), Frame::text(message)]);
         self.keyspace.subscribers(channel).map(|connection| (connection, push())).collect()
     }
 

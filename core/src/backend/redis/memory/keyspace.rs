@@ -16,7 +16,7 @@ pub enum Content {
 
 /// A key's value and expiry.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Entry {
+pub struct StoredKey {
     /// The value.
     pub content: Content,
     /// The last millisecond in which the key exists.
@@ -27,7 +27,7 @@ pub struct Entry {
 #[derive(Default)]
 pub struct Keyspace {
     /// Includes expired keys until they are accessed.
-    pub keys: BTreeMap<Bytes, Entry>,
+    pub keys: BTreeMap<Bytes, StoredKey>,
     /// The server's time. The caller sets it before running a command.
     pub now_us: i64,
     /// The number of write commands so far.
@@ -78,7 +78,7 @@ impl Keyspace {
     }
 
     /// Returns the key's entry, unless it has expired.
-    pub fn get(&mut self, key: &[u8]) -> Option<&mut Entry> {
+    pub fn get(&mut self, key: &[u8]) -> Option<&mut StoredKey> {
         if self.keys.get(key)?.expires_at_ms.is_some_and(|until| until < self.now_ms()) {
             self.keys.remove(key);
             self.mark_modified(key);
@@ -87,13 +87,13 @@ impl Keyspace {
     }
 
     /// Deletes the key and returns its entry.
-    pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
+    pub fn remove(&mut self, key: &[u8]) -> Option<StoredKey> {
         self.get(key)?;
         self.mark_modified(key);
         self.keys.remove(key)
     }
 
-    pub(super) fn insert(&mut self, key: &[u8], entry: Entry) {
+    pub(super) fn insert(&mut self, key: &[u8], entry: StoredKey) {
         self.mark_modified(key);
         self.keys.insert(key.to_vec(), entry);
     }

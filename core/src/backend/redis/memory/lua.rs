@@ -1,7 +1,7 @@
 //! Runs scripts on an in-process server, with Lua 5.1 and Redis's rules for converting values.
 
 use super::keyspace::Keyspace;
-use super::resp::{Bytes, Reply};
+use super::resp::{Bytes, Frame};
 use mlua::{BString, Function, Lua, LuaOptions, StdLib, Value, Variadic};
 use std::collections::BTreeMap;
 
@@ -62,11 +62,11 @@ impl Interpreter {
     }
 
     /// Compiles a script and returns its hash.
-    pub fn load(&mut self, text: &[u8]) -> Result<Bytes, Reply> {
+    pub fn load(&mut self, text: &[u8]) -> Result<Bytes, Frame> {
         if !self.hashes.contains_key(text) {
             let script = self.lua.load(text).set_name("@user_script").into_function();
             let script =
-                script.map_err(|error| Reply::Error(format!("ERR Error compiling script (new function): {error}")))?;
+                script.map_err(|error| Frame::Error(format!("ERR Error compiling script (new function): {error}")))?;
             self.compiled.insert(sha1(text), script);
             self.hashes.insert(text.to_vec(), sha1(text));
         }
@@ -74,7 +74,7 @@ impl Interpreter {
     }
 
     /// Runs a script that was loaded.
-    pub(super) fn run(&self, hash: &[u8], keys: &[Bytes], args: &[Bytes], keyspace: &mut Keyspace) -> Reply {
+    pub(super) fn run(&self, hash: &[u8], keys: &[Bytes], args: &[Bytes], keyspace: &mut Keyspace) -> Frame {
         let list = |items: &[Bytes]| self.lua.create_sequence_from(items.iter().cloned().map(BString::from));
         let run = || self.run.call((&self.compiled[hash], list(keys)?, list(args)?));
         with_keyspace(&self.lua, |borrowed| std::mem::swap(borrowed, keyspace));
@@ -86,7 +86,7 @@ impl Interpreter {
             Err(error) => (format!("ERR {error}"), None),
         };
         let line = line.map(|line| format!(", on @user_script:{line}.")).unwrap_or_default();
-        Reply::Error(format!("{message} script: {}{line}", hash.escape_ascii()))
+        Frame::Error(format!("{message} script: {}{line}", hash.escape_ascii()))
     }
 }
 
@@ -99,7 +99,7 @@ fn sha1(text: &[u8]) -> Bytes {
 }
 
 /// Implements `redis.pcall`.
-fn call(lua: &Lua, command: &[Value]) -> Reply {
+fn call(lua: &Lua, command: &[Value]) -> Frame {
     let to_bytes = |value: &Value| match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Integer(number) => Some(number.to_string().into_bytes()),
@@ -110,36 +110,36 @@ fn call(lua: &Lua, command: &[Value]) -> Reply {
         Some([name, args @ ..]) => {
             with_keyspace(lua, |keyspace| keyspace.run(&String::from_utf8_lossy(name).to_ascii_uppercase(), args))
         }
-        _ => Reply::Error("ERR Lua redis lib command arguments must be strings or integers".to_owned()),
+        _ => Frame::Error("ERR Lua redis lib command arguments must be strings or integers".to_owned()),
     }
 }
 
-fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
+fn to_lua(lua: &Lua, reply: Frame) -> mlua::Result<Value> {
     Ok(match reply {
-        Reply::Nil => Value::Boolean(false),
-        Reply::Int(number) => Value::Number(number as f64),
-        Reply::Text(text) => Value::String(lua.create_string(text)?),
-        Reply::Status(status) => Value::Table(lua.create_table_from([("ok", status)])?),
-        Reply::Error(message) => Value::Table(lua.create_table_from([("err", message)])?),
-        Reply::List(items) | Reply::Push(items) => {
+        Frame::Nil => Value::Boolean(false),
+        Frame::Int(number) => Value::Number(number as f64),
+        Frame::Text(text) => Value::String(lua.create_string(text)?),
+        Frame::Status(status) => Value::Table(lua.create_table_from([("ok", status)])?),
+        Frame::Error(message) => Value::Table(lua.create_table_from([("err", message)])?),
+        Frame::List(items) | Frame::Push(items) => {
             let items: mlua::Result<Vec<_>> = items.into_iter().map(|item| to_lua(lua, item)).collect();
             Value::Table(lua.create_sequence_from(items?)?)
         }
     })
 }
 
-fn from_lua(value: &Value, depth: usize) -> Reply {
+fn from_lua(value: &Value, depth: usize) -> Frame {
     match value {
-        Value::Boolean(true) => Reply::Int(1),
-        Value::Integer(number) => Reply::Int(*number as _),
-        Value::Number(number) => Reply::Int(*number as i64),
-        Value::String(text) => Reply::text(text.as_bytes()),
-        Value::Table(_) if depth == 0 => Reply::Error("ERR reached lua stack limit".to_owned()),
+        Value::Boolean(true) => Frame::Int(1),
+        Value::Integer(number) => Frame::Int(*number as _),
+        Value::Number(number) => Frame::Int(*number as i64),
+        Value::String(text) => Frame::text(text.as_bytes()),
+        Value::Table(_) if depth == 0 => Frame::Error("ERR reached lua stack limit".to_owned()),
         Value::Table(table) => match (table.raw_get("err"), table.raw_get("ok")) {
-            (Ok(Value::String(message)), _) => Reply::Error(message.to_string_lossy()),
-            (_, Ok(Value::String(status))) => Reply::Status(status.to_string_lossy()),
-            _ => Reply::List(table.sequence_values().flatten().map(|item| from_lua(&item, depth - 1)).collect()),
+            (Ok(Value::String(message)), _) => Frame::Error(message.to_string_lossy()),
+            (_, Ok(Value::String(status))) => Frame::Status(status.to_string_lossy()),
+            _ => Frame::List(table.sequence_values().flatten().map(|item| from_lua(&item, depth - 1)).collect()),
         },
-        _ => Reply::Nil,
+        _ => Frame::Nil,
     }
 }

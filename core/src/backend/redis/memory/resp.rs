@@ -8,41 +8,41 @@ pub type Bytes = Vec<u8>;
 /// A RESP reply, or a pub/sub push message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[allow(missing_docs)]
-pub enum Reply {
+pub enum Frame {
     Nil,
     Int(i64),
     Text(Bytes),
     Status(String),
     Error(String),
-    List(Vec<Reply>),
-    Push(Vec<Reply>),
+    List(Vec<Frame>),
+    Push(Vec<Frame>),
 }
 
-impl Reply {
+impl Frame {
     /// The status reply `OK`.
-    pub fn ok() -> Reply {
-        Reply::Status("OK".to_owned())
+    pub fn ok() -> Frame {
+        Frame::Status("OK".to_owned())
     }
 
     /// A bulk string.
-    pub fn text(text: impl AsRef<[u8]>) -> Reply {
-        Reply::Text(text.as_ref().to_vec())
+    pub fn text(text: impl AsRef<[u8]>) -> Frame {
+        Frame::Text(text.as_ref().to_vec())
     }
 
     /// Appends the encoded reply. Everything except a push uses RESP2, which is also valid RESP3.
     pub fn write(&self, out: &mut Bytes) {
         let _ = match self {
-            Reply::Nil => write!(out, "$-1\r\n"),
-            Reply::Int(number) => write!(out, ":{number}\r\n"),
-            Reply::Status(line) => write!(out, "+{}\r\n", line.replace(['\r', '\n'], " ")),
-            Reply::Error(line) => write!(out, "-{}\r\n", line.replace(['\r', '\n'], " ")),
-            Reply::Text(bytes) => {
+            Frame::Nil => write!(out, "$-1\r\n"),
+            Frame::Int(number) => write!(out, ":{number}\r\n"),
+            Frame::Status(line) => write!(out, "+{}\r\n", line.replace(['\r', '\n'], " ")),
+            Frame::Error(line) => write!(out, "-{}\r\n", line.replace(['\r', '\n'], " ")),
+            Frame::Text(bytes) => {
                 write!(out, "${}\r\n", bytes.len()).and(out.write_all(bytes)).and(write!(out, "\r\n"))
             }
-            Reply::List(items) => write!(out, "*{}\r\n", items.len()),
-            Reply::Push(items) => write!(out, ">{}\r\n", items.len()),
+            Frame::List(items) => write!(out, "*{}\r\n", items.len()),
+            Frame::Push(items) => write!(out, ">{}\r\n", items.len()),
         };
-        if let Reply::List(items) | Reply::Push(items) = self {
+        if let Frame::List(items) | Frame::Push(items) = self {
             items.iter().for_each(|item| item.write(out));
         }
     }

@@ -4,7 +4,7 @@ use super::commands;
 use super::engine::Engine;
 use super::keyspace::Keyspace;
 use super::lua::Interpreter;
-use super::resp::{self, Bytes, Reply};
+use super::resp::{self, Bytes, Frame};
 use crate::error::Result;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
@@ -17,15 +17,15 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 /// All in-process servers of one process. They share one Lua interpreter.
 pub(crate) struct MemoryServers {
     process: &'static Process,
-    all: Mutex<(Interpreter, BTreeMap<String, Server>)>,
+    all: Mutex<(Interpreter, BTreeMap<String, InProcessServer>)>,
 }
 
 /// One in-process server, with its injected faults.
 #[derive(Default)]
-pub(crate) struct Server {
+pub(crate) struct InProcessServer {
     engine: Engine,
     /// The reply channel of each connection.
-    connections: BTreeMap<u64, UnboundedSender<Reply>>,
+    connections: BTreeMap<u64, UnboundedSender<Frame>>,
     last_connection: u64,
     /// Commands that have not run yet, each with its connection. `None` marks that the connection was closed.
     pending: Vec<(u64, Option<Vec<Bytes>>)>,
@@ -49,7 +49,7 @@ impl MemoryServers {
     }
 
     /// Applies `action` to the named server, and then runs its pending commands unless it is frozen.
-    pub(crate) fn with_server<T>(&self, name: &str, action: impl FnOnce(&mut Server) -> T) -> T {
+    pub(crate) fn with_server<T>(&self, name: &str, action: impl FnOnce(&mut InProcessServer) -> T) -> T {
         let (lua, servers) = &mut *self.all.locked();
         let server = servers.entry(name.to_owned()).or_default();
         let result = action(server);
@@ -97,7 +97,7 @@ impl MemoryServers {
     }
 }
 
-impl Server {
+impl InProcessServer {
     /// Returns the keyspace, with its clock set to the current time.
     pub(crate) fn keyspace(&mut self) -> &mut Keyspace {
         self.engine.keyspace.now_us = SystemClock.wall_us() as i64 + self.clock_ahead_us;
@@ -114,11 +114,11 @@ impl Server {
         }
         let reply = match (&command[0][..], &command[1..]) {
             // The server claims that it has never restarted, and that it has as many replicas as the client asks for.
-            (b"INFO", _) => Reply::text(format!("run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\n", u32::MAX)),
-            (b"WAIT", [replicas, _]) => Reply::Int(commands::parse_int(replicas).unwrap_or_default()),
+            (b"INFO", _) => Frame::text(format!("run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\n", u32::MAX)),
+            (b"WAIT", [replicas, _]) => Frame::Int(commands::parse_int(replicas).unwrap_or_default()),
             _ => self.engine.run(lua, connection, command),
         };
-        let evalsha_failed = matches!(reply, Reply::Error(_)) && command[0] == b"EVALSHA";
+        let evalsha_failed = matches!(reply, Frame::Error(_)) && command[0] == b"EVALSHA";
         if self.replies_to_drop > 0 && is_application_request(command) && !evalsha_failed {
             self.replies_to_drop -= 1;
             self.disconnect(connection);

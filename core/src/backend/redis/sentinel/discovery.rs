@@ -1,8 +1,8 @@
 //! Connects to the primary that the sentinels report, and polls them to notice a failover.
 
 use super::deadlines::{Deadlines, MAJORITY_TIMEOUT};
-use super::roster::Roster;
-use super::session::{Report, Session};
+use super::roster::KnownSentinels;
+use super::session::{Report, SentinelSession};
 use super::tally;
 use crate::backend::redis::connection::primary::{Destination, ServerId};
 use crate::backend::redis::connection::{Connected, Connector, Hosts};
@@ -40,7 +40,7 @@ const LACKS_DETAILS: Risk = Risk::new(
 /// The known sentinels of one URL.
 #[derive(Default)]
 pub(crate) struct Sentinels {
-    pub(super) roster: Arc<Mutex<Roster>>,
+    pub(super) roster: Arc<Mutex<KnownSentinels>>,
     deadlines: Deadlines,
 }
 
@@ -121,7 +121,7 @@ impl Sentinels {
         if self.roster.locked().chosen().is_none() {
             return Ok(Destination::Current);
         }
-        let found = Arc::new(Mutex::new(Roster::default()));
+        let found = Arc::new(Mutex::new(KnownSentinels::default()));
         found.locked().restart(in_url);
         let location = Watch::new(name, found.clone()).primary().await?;
         let unconfirmed =
@@ -149,17 +149,17 @@ impl Sentinels {
         }
     }
 
-    /// See [`Roster::known_replicas`].
+    /// See [`KnownSentinels::known_replicas`].
     pub(crate) fn known_replicas(&self) -> usize {
         self.roster.locked().known_replicas()
     }
 
-    /// See [`Roster::shows_failover`].
+    /// See [`KnownSentinels::shows_failover`].
     pub(crate) fn show_failover(&self) -> bool {
         self.roster.locked().shows_failover()
     }
 
-    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`Roster::vouches_for`]. Without a
+    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`KnownSentinels::vouches_for`]. Without a
     /// `silence`, it is enough that they are in touch with the primary as usual.
     pub(crate) async fn vouch_for(&self, primary: &Location, silence: Option<Duration>) -> bool {
         let (signals, asked) = (self.roster.locked().signals.clone(), Instant::now());
@@ -173,7 +173,7 @@ impl Sentinels {
         }
     }
 
-    /// See [`Roster::grace_period_left`].
+    /// See [`KnownSentinels::grace_period_left`].
     pub(crate) fn grace_period_left(&self) -> Duration {
         self.roster.locked().grace_period_left()
     }
@@ -208,13 +208,13 @@ async fn connect_writable(connector: &Connector) -> Result<Connected, BackendErr
 }
 
 /// Returns its session, the answer, and how long that took.
-type Query = BoxFuture<'static, (Session, Result<Report, BackendError>, Duration)>;
+type Query = BoxFuture<'static, (SentinelSession, Result<Report, BackendError>, Duration)>;
 
 /// Polls every known sentinel, each at its own pace, so that a slow one delays no other.
 struct Watch {
     /// The primary's name.
     name: String,
-    roster: Arc<Mutex<Roster>>,
+    roster: Arc<Mutex<KnownSentinels>>,
     /// The sentinels that have a query in `queries`.
     polled: Vec<Arc<Connector>>,
     queries: FuturesUnordered<Query>,
@@ -223,7 +223,7 @@ struct Watch {
 }
 
 impl Watch {
-    fn new(name: &str, roster: Arc<Mutex<Roster>>) -> Watch {
+    fn new(name: &str, roster: Arc<Mutex<KnownSentinels>>) -> Watch {
         Watch { name: name.to_owned(), roster, polled: Vec::new(), queries: FuturesUnordered::new(), decision: None }
     }
 
@@ -243,7 +243,7 @@ impl Watch {
     /// Waits for the answers that could end the grace period. A sentinel that has restarted, or has led a long failover, reports a time
     /// that is too recent.
     async fn confirm_grace_period(&mut self) {
-        let is_open = |roster: &Roster| !roster.grace_period_left().is_zero() && roster.awaits_answer();
+        let is_open = |roster: &KnownSentinels| !roster.grace_period_left().is_zero() && roster.awaits_answer();
         while is_open(&self.roster.locked()) {
             self.next_decision().await;
         }
@@ -251,7 +251,7 @@ impl Watch {
 
     /// Waits until a majority of the deployment reports the same primary, or all known sentinels have answered or timed out.
     async fn confirm_by_majority(&mut self) {
-        let is_open = |roster: &Roster| roster.lacks_majority() && roster.awaits_answer();
+        let is_open = |roster: &KnownSentinels| roster.lacks_majority() && roster.awaits_answer();
         while is_open(&self.roster.locked()) {
             self.next_decision().await;
         }
@@ -268,7 +268,7 @@ impl Watch {
         for connector in known {
             if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &connector)) {
                 self.polled.push(connector.clone());
-                self.schedule(Session::new(connector, &self.name), async { false });
+                self.schedule(SentinelSession::new(connector, &self.name), async { false });
             }
         }
         let (session, answer, took) = self.queries.next().await?;
@@ -300,7 +300,7 @@ impl Watch {
     }
 
     /// Queries the sentinel after `pause`, which returns whether its peers must be listed too.
-    fn schedule(&self, mut session: Session, pause: impl Future<Output = bool> + Send + 'static) {
+    fn schedule(&self, mut session: SentinelSession, pause: impl Future<Output = bool> + Send + 'static) {
         self.queries.push(Box::pin(async move {
             if pause.await {
                 session.forget_peers();

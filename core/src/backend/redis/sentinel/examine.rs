@@ -1,6 +1,6 @@
 //! Asks every sentinel for the primary once, and judges their answers. A client stops asking as soon as a majority agrees.
 
-use super::session::{Report, Session};
+use super::session::{Report, SentinelSession};
 use crate::backend::checks::{Verdict, ok, risk_if, step};
 use crate::backend::redis::connection::Connector;
 use crate::error::{backend::BackendError, mask::masked};
@@ -44,7 +44,7 @@ pub(crate) async fn examine(name: &str, in_url: &[Arc<Connector>]) -> Examined {
 /// Asks the sentinels `in_url`, and then those that they announce.
 async fn ask_all(name: &str, in_url: &[Arc<Connector>]) -> Vec<Answer> {
     let ask = |connector: Arc<Connector>| async move {
-        (connector.address.location.clone(), step(Session::new(connector, name).query()).await)
+        (connector.address.location.clone(), step(SentinelSession::new(connector, name).query()).await)
     };
     let mut answers: Vec<Answer> = join_all(in_url.iter().cloned().map(ask).collect::<Vec<_>>()).await;
     let mut seen: BTreeSet<_> = reports(&answers).filter_map(|report| report.id.clone()).collect();

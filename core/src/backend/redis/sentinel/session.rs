@@ -33,7 +33,7 @@ pub(super) struct Report {
     /// How many other sentinels it knows, if it reports that.
     pub peer_count: Option<usize>,
     /// The other sentinels that watch the primary, if they were listed this time.
-    pub peers: Option<Vec<Peer>>,
+    pub peers: Option<Vec<AnnouncedSentinel>>,
 }
 
 /// A sentinel's contact with the primary that it names, or with a peer. The default is that of a sentinel which does not report it.
@@ -49,14 +49,14 @@ pub(super) struct Contact {
 
 /// A sentinel, as another one announces it.
 #[derive(Clone)]
-pub(super) struct Peer {
+pub(super) struct AnnouncedSentinel {
     pub location: Location,
     pub id: String,
     pub contact: Contact,
 }
 
 /// Queries one sentinel repeatedly, and reconnects when necessary.
-pub(super) struct Session {
+pub(super) struct SentinelSession {
     pub connector: Arc<Connector>,
     /// The primary's name.
     name: String,
@@ -74,9 +74,9 @@ struct OpenConnection {
     listed: Option<(Instant, Option<String>)>,
 }
 
-impl Session {
-    pub(super) fn new(connector: Arc<Connector>, name: &str) -> Session {
-        Session { connector, name: name.to_owned(), open: None }
+impl SentinelSession {
+    pub(super) fn new(connector: Arc<Connector>, name: &str) -> SentinelSession {
+        SentinelSession { connector, name: name.to_owned(), open: None }
     }
 
     /// Makes the next query list the peers.
@@ -172,12 +172,12 @@ impl Session {
         (described == *location).then(|| Duration::from_millis(age_ms))
     }
 
-    async fn list_peers(&self, open: &mut OpenConnection) -> Result<Vec<Peer>, BackendError> {
+    async fn list_peers(&self, open: &mut OpenConnection) -> Result<Vec<AnnouncedSentinel>, BackendError> {
         let mut command = Pipeline::with_capacity(1);
         command.cmd("SENTINEL").arg("SENTINELS").arg(&self.name);
         let Some(Value::Array(peers)) = open.send(&command).await?.pop() else { return Ok(Vec::new()) };
         let peer = |peer| {
-            Some(Peer {
+            Some(AnnouncedSentinel {
                 location: self.tcp_location(field(peer, "ip")?, &field(peer, "port")?)?,
                 id: field(peer, "runid")?,
                 contact: Contact::of(peer),
