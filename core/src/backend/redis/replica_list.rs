@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 /// A replica reports once a second, and its lag is in whole seconds. With a larger lag, it has missed a report.
 pub(super) const MAX_LAG_S: u64 = 2;
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct ReplicaList {
     /// The replicas that have a copy of the data, without tools that follow the server and cannot be promoted.
     pub online: Vec<Replica>,
@@ -15,7 +15,7 @@ pub(crate) struct ReplicaList {
     pub connected: usize,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Replica {
     pub address: String,
     /// The position that it has acknowledged. It is 0 while the replica loads its copy.

@@ -1,27 +1,18 @@
-//! Confirms one batch of writes after the other, and tries the replicas that are not awaited.
+//! Runs the steps of one batch of writes after the other, and the trials of the replicas that are not awaited.
 
-use super::policy::MAX_SILENCE;
-use super::state::{Replication, Waiter};
-use super::wait::{PRIMARY_CHANGED, Written};
+use super::listing::Replication;
+use super::machine::{BatchFailure, BatchStep, ReplicaEvent, ReplicaNotice, ReplicaState};
+use super::wait::{PRIMARY_CHANGED, WaitError, Written};
 use crate::backend::redis::cluster_view::ClusterView;
-use crate::backend::redis::info::{Info, server_time};
+use crate::backend::redis::info::server_time;
 use crate::backend::timeout::within;
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk};
 use crate::runtime::{events, sync::Locked};
-use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
-
-/// Calls fail once a confirmation has been overdue for this long. The nodes of a cluster need seconds to hear from each other.
-const MAX_OVERDUE: Duration = Duration::from_secs(6);
-/// How long each later batch still tries.
-const MIN_BATCH_TIME: Duration = Duration::from_millis(500);
-/// The pause between the steps of a batch grows with the time for which it has been overdue.
-const STEP_INTERVAL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
-/// WAIT counts as unsupported after this many failures in one batch.
-const MAX_FAILURES: u32 = 2;
 
 const CANNOT_WAIT: Risk = Risk::new(
     Check::Replication,
@@ -31,175 +22,133 @@ const CANNOT_WAIT: Risk = Risk::new(
 )
 .fenced();
 
-type Step = ControlFlow<Result<(), BackendError>>;
+type Waiter = oneshot::Sender<Result<(), BackendError>>;
+pub(super) type BatchResult = oneshot::Receiver<Result<(), BackendError>>;
 
-struct Batch {
+/// The calls that wait for the next batch.
+#[derive(Default)]
+pub(super) struct BatchQueue {
     waiters: Vec<Waiter>,
-    started: Instant,
-    written: Written,
-    /// The primary's offset after the batch's writes, once it has been read.
-    offset: Option<u64>,
-    failures: u32,
-    last_failure: Option<BackendError>,
-    /// A replica that is waited for has needed more than one WAIT.
-    is_slow: bool,
-    /// The primary has become a replica, so its own replicas prove nothing any more.
-    is_demoted: bool,
+    /// Whether a task runs the batches.
+    is_running: bool,
+}
+
+impl BatchQueue {
+    /// Returns true if the caller must start the task that runs the batches.
+    fn start(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_running, true)
+    }
+
+    /// Returns the calls of the next batch, or `None` if the task must end.
+    fn next_batch(&mut self) -> Option<Vec<Waiter>> {
+        self.is_running = !self.waiters.is_empty();
+        self.is_running.then(|| std::mem::take(&mut self.waiters))
+    }
 }
 
 impl Replication {
+    /// Adds a call to the next batch.
+    pub(super) fn join_batch(self: &Arc<Self>) -> BatchResult {
+        let (waiter, result) = oneshot::channel();
+        let must_start = {
+            let mut queue = self.queue.locked();
+            queue.waiters.push(waiter);
+            queue.start()
+        };
+        if must_start {
+            self.route.process.spawn(self.clone().run_batches());
+        }
+        result
+    }
+
+    /// Opens the connection for WAIT, unless a batch is doing that. Batches wait for it.
+    pub(super) fn connect_early(self: &Arc<Self>) {
+        if self.queue.locked().start() {
+            let this = self.clone();
+            self.route.process.spawn(async move {
+                this.connect().await.into_iter().for_each(|connection| connection.return_to_pool());
+                this.run_batches().await;
+            });
+        }
+    }
+
     /// Runs until no call waits. A batch continues without its callers, so that the next call finds its outcome.
-    pub(super) async fn run_batches(self: Arc<Self>) {
+    async fn run_batches(self: Arc<Self>) {
         loop {
-            let waiters = {
-                let mut state = self.state.locked();
-                (state.is_running, state.confirmed) = (!state.waiters.is_empty(), 0);
-                std::mem::take(&mut state.waiters)
-            };
-            if waiters.is_empty() {
-                return;
-            }
-            let (written, offset, failures, last_failure, is_slow, is_demoted) = Default::default();
-            let mut batch = Batch {
-                waiters,
-                started: Instant::now(),
-                written,
-                offset,
-                failures,
-                last_failure,
-                is_slow,
-                is_demoted,
-            };
-            let result = self.confirm_batch(&mut batch).await;
-            batch.written.into_iter().for_each(|connection| connection.return_to_pool());
-            self.state.locked().is_vouched_for = false;
-            batch.waiters.into_iter().for_each(|waiter| drop(waiter.send(result.clone())));
+            let Some(waiters) = self.queue.locked().next_batch() else { return };
+            let mut written = None;
+            let result = self.confirm_batch(&waiters, &mut written).await;
+            written.into_iter().for_each(|connection| connection.return_to_pool());
+            waiters.into_iter().for_each(|waiter| drop(waiter.send(result.clone())));
         }
     }
 
-    async fn confirm_batch(&self, batch: &mut Batch) -> Result<(), BackendError> {
+    async fn confirm_batch(self: &Arc<Self>, waiters: &[Waiter], written: &mut Written) -> Result<(), BackendError> {
+        let mut wait_error = BackendError::default();
+        let mut step = self.report(ReplicaEvent::BatchStarted, &wait_error);
         loop {
-            let began = Instant::now();
-            if let Break(result) = self.send_wait(batch).await {
-                return result;
-            }
-            let since = *self.state.locked().policy.overdue_since.get_or_insert(batch.started);
-            if let Break(result) = self.examine_overdue(batch, since).await {
-                return result;
-            }
-            self.changed.notify_waiters();
-            if self.state.locked().policy.is_overdue() {
-                sleep_until(began + (since.elapsed() / 10).clamp(STEP_INTERVAL.0, STEP_INTERVAL.1)).await;
-            }
+            let reply;
+            let event = match step {
+                Some(BatchStep::Wait(count)) => {
+                    let result = self.wait(written, count).await;
+                    ReplicaEvent::Waited(result.map_err(|WaitError { failure, error }| {
+                        wait_error = error;
+                        failure
+                    }))
+                }
+                // A fixed number of replicas is never given up, so nothing else would end the batch.
+                Some(BatchStep::List) if self.is_fixed() && waiters.iter().all(Waiter::is_closed) => {
+                    ReplicaEvent::BatchAborted
+                }
+                Some(BatchStep::List) => {
+                    let abort = |_: &BackendError| drop(self.handle(ReplicaEvent::BatchAborted, Instant::now()));
+                    reply = self.list().await.inspect_err(abort)?;
+                    ReplicaEvent::Examined(self.listing(&reply))
+                }
+                Some(BatchStep::Vouch { silence }) => ReplicaEvent::Vouched(self.is_vouched_for(silence).await),
+                Some(BatchStep::Pause { until }) => {
+                    self.changed.notify_waiters();
+                    if let Some(until) = until {
+                        sleep_until(until).await;
+                    }
+                    ReplicaEvent::Paused
+                }
+                Some(BatchStep::End(result)) => return result.map_err(|failure| explain(failure, wait_error)),
+                None => return Err(BackendError::not_sent("no call waits for the replicas")),
+            };
+            step = self.report(event, &wait_error);
         }
     }
 
-    async fn send_wait(&self, batch: &mut Batch) -> Step {
-        if batch.is_demoted {
-            return Continue(());
-        }
-        let count = self.state.locked().policy.replicas_to_wait_for();
-        let Some(count) = count else { return self.count(batch, 0) };
-        match self.wait(&mut batch.written, count).await {
-            Ok(confirmation) => {
-                batch.is_slow |= !confirmation.is_prompt;
-                self.count(batch, confirmation.replicas)
-            }
-            Err(error) if self.state.locked().policy.is_fixed && (error.permanent || batch.failures > 0) => {
-                self.state.locked().policy.overdue_since.get_or_insert(batch.started);
-                Break(Err(error))
-            }
-            Err(error) => {
-                batch.failures += if error.permanent { MAX_FAILURES } else { 1 };
-                batch.last_failure = Some(error);
-                Continue(())
+    /// Passes an event to the state, logs what that has changed, and returns the batch's next step.
+    fn report(self: &Arc<Self>, event: ReplicaEvent<'_>, wait_error: &BackendError) -> Option<BatchStep> {
+        let actions = self.handle(event, Instant::now());
+        for notice in actions.notices {
+            let server = self.server();
+            match notice {
+                ReplicaNotice::TooSlow => {
+                    events::warn!(server = %server, "a replica is too slow to wait for: a failover to it may lose locks and updates");
+                }
+                ReplicaNotice::GivenUp { missing } => {
+                    events::warn!(server = %server, missing, "a replica is not responding: continuing without it");
+                }
+                ReplicaNotice::CannotWait => self.route.risks.warn(&server, CANNOT_WAIT, &wait_error.cause),
+                ReplicaNotice::AwaitsAnother => events::info!(server = %server, "waiting for another replica"),
             }
         }
+        actions.step
     }
 
-    /// Records that this many replicas have the batch, and ends it if that is enough.
-    fn count(&self, batch: &Batch, confirmed: usize) -> Step {
-        let mut state = self.state.locked();
-        state.confirmed = state.confirmed.max(confirmed);
-        if !state.policy.is_satisfied(state.confirmed) {
-            return Continue(());
-        }
-        if state.policy.record_success(!batch.is_slow) {
-            events::warn!(server = %self.server(), "a replica is too slow to wait for: a failover to it may lose locks and updates");
-        }
-        Break(Ok(()))
+    pub(super) fn is_fixed(&self) -> bool {
+        self.settings.confirm_replicas.is_some()
     }
 
-    /// Finds out why WAIT has not confirmed the batch, and gives up the replicas that have had their time.
-    async fn examine_overdue(&self, batch: &mut Batch, since: Instant) -> Step {
-        if self.state.locked().policy.is_fixed && batch.waiters.iter().all(Waiter::is_closed) {
-            return Break(Ok(()));
-        }
-        let former_id = self.state.locked().former_id.clone();
-        let info = match self.list().await {
-            Ok(info) => info,
-            Err(error) => return Break(Err(error)),
-        };
-        if info.role == "slave" {
-            batch.is_demoted = true;
-            return self.check_successor(&info, batch);
-        }
-        if batch.is_demoted || (!info.role.is_empty() && info.former_replication_id != former_id) {
-            return Break(Err(BackendError::not_sent(PRIMARY_CHANGED)));
-        }
-        let offset = *batch.offset.get_or_insert(info.replicas.offset);
-        let failure = batch.last_failure.clone().filter(|_| batch.failures >= MAX_FAILURES);
-        if let Some(error) = &failure
-            && self.state.locked().policy.awaited > 0
-        {
-            self.state.locked().policy.stop_waiting(Instant::now());
-            self.route.risks.warn(&self.server(), CANNOT_WAIT, &error.cause);
-        }
-        // The replicas also report their offsets by themselves, once a second.
-        self.count(batch, info.replicas.reached(offset).count())?;
-        if self.state.locked().policy.is_fixed {
-            return Continue(());
-        }
-        if let Some(error) = failure.filter(|error| error.cause == PRIMARY_CHANGED) {
-            return Break(Err(error));
-        }
-        let is_vouched_for = self.is_vouched_for().await;
-        let mut state = self.state.locked();
-        let (missing, confirmed) = (state.policy.describe_missing(offset), state.confirmed);
-        state.is_vouched_for = is_vouched_for;
-        if is_vouched_for && state.policy.may_give_up(Instant::now()) {
-            batch.is_slow = false;
-            if state.policy.give_up(confirmed) {
-                events::warn!(server = %self.server(), missing, "a replica is not responding: continuing without it");
-            }
-        } else if since.elapsed() >= MAX_OVERDUE && batch.started.elapsed() >= MIN_BATCH_TIME {
-            let cause = format!("{missing} is not responding, and the primary may be cut off or in a failover");
-            return Break(Err(BackendError::not_sent(cause)));
-        }
-        Continue(())
-    }
-
-    /// A former primary can continue its successor's stream without a new copy only if the successor has all its writes.
-    fn check_successor(&self, info: &Info, batch: &Batch) -> Step {
-        if info.follows_primary && info.former_replication_id.as_ref() == Some(&self.state.locked().replication_id) {
-            Break(Ok(()))
-        } else if info.follows_primary || batch.started.elapsed() >= MAX_SILENCE {
-            Break(Err(BackendError::not_sent("the primary has become a replica")))
-        } else {
-            Continue(())
-        }
-    }
-
-    /// Whether most sentinels, or most primaries of the cluster, have been in touch with the primary since a replica went missing.
-    async fn is_vouched_for(&self) -> bool {
-        let (silence, is_cluster) = {
-            let state = self.state.locked();
-            (state.policy.silence(Instant::now()), state.is_cluster)
-        };
+    /// Whether most sentinels, or most primaries of the cluster, have been in touch with the primary within the `silence`.
+    async fn is_vouched_for(&self, silence: Option<Duration>) -> bool {
         if self.has_sentinels() {
             return self.route.sentinels.vouch_for(&self.route.current_location(), silence).await;
         }
-        if !is_cluster {
+        if !self.ask(ReplicaState::is_cluster) {
             return true;
         }
         let server = self.server();
@@ -210,24 +159,17 @@ impl Replication {
         }
     }
 
-    /// Tries the replicas that are new or not awaited, if that is due. No call waits for the outcome.
-    pub(super) fn try_other_replicas(self: &Arc<Self>) {
-        let Some(count) = self.state.locked().policy.start_trial(Instant::now()) else { return };
-        let this = self.clone();
-        self.route.process.spawn(async move {
-            let prompt = this.count_prompt_replicas(count).await;
-            if prompt.is_ok() {
-                this.route.risks.remove(&this.server(), CANNOT_WAIT);
-            }
-            if this.state.locked().policy.end_trial(prompt.ok(), Instant::now()) {
-                events::info!(server = %this.server(), "waiting for another replica");
-            }
-        });
+    /// Tries up to `most` replicas, including those that are new or not awaited. No call waits for the outcome.
+    pub(super) async fn run_trial(self: Arc<Self>, most: usize) {
+        let prompt = self.count_prompt_replicas(most).await.ok();
+        if prompt.is_some() {
+            self.route.risks.remove(&self.server(), CANNOT_WAIT);
+        }
+        self.report(ReplicaEvent::TrialEnded(prompt), &BackendError::default());
     }
 
-    /// Counts how many of up to `most` replicas confirm promptly.
-    async fn count_prompt_replicas(&self, most: usize) -> Result<usize, BackendError> {
-        let mut count = self.state.locked().policy.established();
+    async fn count_prompt_replicas(&self, most: usize) -> Result<usize, WaitError> {
+        let mut count = self.ask(ReplicaState::established);
         while count < most {
             let mut written = None;
             let confirmation = self.wait(&mut written, count + 1).await?;
@@ -238,5 +180,16 @@ impl Replication {
             count += 1;
         }
         Ok(count)
+    }
+}
+
+fn explain(failure: BatchFailure, wait_error: BackendError) -> BackendError {
+    match failure {
+        BatchFailure::WaitFailed => wait_error,
+        BatchFailure::PrimaryChanged => BackendError::not_sent(PRIMARY_CHANGED),
+        BatchFailure::Demoted => BackendError::not_sent("the primary has become a replica"),
+        BatchFailure::NotResponding { missing } => BackendError::not_sent(format!(
+            "{missing} is not responding, and the primary may be cut off or in a failover"
+        )),
     }
 }

@@ -8,12 +8,12 @@
 //!   primaries, have vouched for this primary. Behind a plain address, there is nobody to ask.
 //! - **A fixed `confirm_replicas`** uses the same batches, but gives no replica up.
 //!
-//! `policy` decides, `calls` holds a call back, and `batch` sends the requests.
+//! `machine` decides. `listing` reads the replicas, `calls` holds a call back, and `batch` and `wait` send the requests that confirm it.
 
 mod batch;
 mod calls;
-mod policy;
-mod state;
+mod listing;
+mod machine;
 mod wait;
 
-pub(super) use state::Replication;
+pub(super) use listing::Replication;

@@ -1,49 +1,49 @@
-//! Decides how many replicas a write waits for, and when one is given up. It uses no I/O and no clock.
+//! Decides how many replicas a write waits for, and when one is given up.
 
 use crate::backend::redis::replica_list::{MAX_LAG_S, ReplicaList};
-use crate::runtime::backoff::Backoff;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// A prompt replica confirms within this time. It is also the timeout of one WAIT.
-pub(super) const PROMPT: Duration = Duration::from_millis(50);
+pub(crate) const PROMPT: Duration = Duration::from_millis(50);
 /// How long a replica must be silent before it is given up.
-pub(super) const MAX_SILENCE: Duration = Duration::from_secs(2);
+pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// A replica that is not prompt this many times in a row is too far away to wait for.
 const MAX_SLOW_BATCHES: u32 = 5;
 /// How old the list of replicas may be at a write.
-pub(super) const LIST_LIFETIME: Duration = Duration::from_secs(1);
+pub(crate) const LIST_LIFETIME: Duration = Duration::from_secs(1);
 /// The same if a replica is not awaited, so that only the list shows its promotion.
 const UNAWAITED_LIST_LIFETIME: Duration = Duration::from_millis(100);
 /// The pause between two tries of a replica that is not awaited. It grows while WAIT fails.
-const TRIAL_BACKOFF: Backoff = Backoff::from_millis(1000, 60_000);
+const TRIAL_INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
-pub(super) struct Policy {
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct AwaitedReplicas {
     /// How many replicas must confirm each write.
-    pub awaited: usize,
-    /// How many of those have been prompt, or were in the first list. Read it with [`Policy::established`].
+    awaited: usize,
+    /// How many of those have been prompt, or were in the first list. Read it with [`AwaitedReplicas::established`].
     established: usize,
     /// How many must keep reporting to the primary. That includes those that are too slow to wait for.
     expected: usize,
     /// `confirm_replicas` has set `awaited`.
-    pub is_fixed: bool,
+    is_fixed: bool,
     list: ReplicaList,
     listed_at: Option<Instant>,
     /// The addresses of the expected replicas.
     addresses: BTreeSet<String>,
     /// Since when a confirmation is overdue.
-    pub overdue_since: Option<Instant>,
+    overdue_since: Option<Instant>,
     slow_batches: u32,
     /// WAIT has failed, and no trial has shown since that it works.
     cannot_wait: bool,
     next_trial: Option<Instant>,
-    trial_backoff: Backoff,
+    trial_interval: Duration,
 }
 
-impl Policy {
-    pub(super) fn new(confirm_replicas: Option<u32>) -> Policy {
-        Policy {
+impl AwaitedReplicas {
+    pub(super) fn new(confirm_replicas: Option<u32>) -> AwaitedReplicas {
+        AwaitedReplicas {
             awaited: confirm_replicas.unwrap_or_default() as usize,
             established: usize::MAX,
             expected: 0,
@@ -55,7 +55,7 @@ impl Policy {
             slow_batches: 0,
             cannot_wait: false,
             next_trial: None,
-            trial_backoff: TRIAL_BACKOFF,
+            trial_interval: Duration::ZERO,
         }
     }
 
@@ -76,6 +76,23 @@ impl Policy {
             self.addresses.extend(list.online.iter().map(|replica| replica.address.clone()));
         }
         (self.list, self.listed_at) = (list, Some(now));
+    }
+
+    pub(super) fn awaited(&self) -> usize {
+        self.awaited
+    }
+
+    pub(super) fn is_fixed(&self) -> bool {
+        self.is_fixed
+    }
+
+    pub(super) fn overdue_since(&self) -> Option<Instant> {
+        self.overdue_since
+    }
+
+    /// Records that a confirmation has been overdue `since` then, unless an earlier one still is.
+    pub(super) fn mark_overdue(&mut self, since: Instant) {
+        self.overdue_since.get_or_insert(since);
     }
 
     pub(super) fn has_list(&self) -> bool {
@@ -173,7 +190,7 @@ impl Policy {
     pub(super) fn start_trial(&mut self, now: Instant) -> Option<usize> {
         let is_due = self.next_trial.is_none_or(|at| now >= at) && self.reporting() > self.established();
         (is_due && !self.is_fixed).then(|| {
-            self.next_trial = Some(now + TRIAL_BACKOFF.longest);
+            self.next_trial = Some(now + TRIAL_INTERVAL.1);
             self.list.reporting().count()
         })
     }
@@ -182,9 +199,10 @@ impl Policy {
     pub(super) fn end_trial(&mut self, confirmed: Option<usize>, now: Instant) -> bool {
         if confirmed.is_some() {
             self.cannot_wait = false;
-            self.trial_backoff.reset();
+            self.trial_interval = Duration::ZERO;
         }
-        self.next_trial = Some(now + self.trial_backoff.next());
+        self.trial_interval = (2 * self.trial_interval).clamp(TRIAL_INTERVAL.0, TRIAL_INTERVAL.1);
+        self.next_trial = Some(now + self.trial_interval);
         let (before, confirmed) = (self.awaited, confirmed.unwrap_or_default().min(self.expected));
         (self.awaited, self.established) = (before.max(confirmed), self.established().max(confirmed));
         self.awaited > before
@@ -199,84 +217,9 @@ impl Policy {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::backend::redis::replica_list::Replica;
-
-    /// Each replica has an offset and a lag.
-    fn list(replicas: &[(u64, u64)]) -> ReplicaList {
-        let replica = |(n, &(offset, lag_s)): (usize, _)| Replica { address: format!("r{n}"), offset, lag_s };
-        ReplicaList { online: replicas.iter().enumerate().map(replica).collect(), offset: 9, connected: replicas.len() }
-    }
-
-    fn listed(replicas: &[(u64, u64)], known: usize) -> Policy {
-        let mut policy = Policy::new(None);
-        policy.record_list(list(replicas), known, Instant::now());
-        policy
-    }
-
-    #[test]
-    fn a_new_client_awaits_the_replicas_that_report_and_have_loaded_their_copy() {
-        for (replicas, known, awaited, is_overdue) in [
-            (&[][..], 0, 0, false),
-            (&[], 1, 0, true),
-            (&[(9, 0), (5, 2)], 1, 2, false),
-            (&[(9, 0), (5, 3)], 0, 1, true),
-            (&[(0, 0)], 1, 0, false),
-        ] {
-            let policy = listed(replicas, known);
-            assert_eq!((policy.awaited, policy.is_overdue()), (awaited, is_overdue), "{replicas:?}");
-        }
-    }
-
-    #[test]
-    fn a_replica_is_awaited_each_time_that_it_becomes_ready() {
-        let (mut policy, now) = (listed(&[], 0), Instant::now());
-        let awaited = [(0, 0), (9, 0), (9, 0), (9, 3), (9, 0), (0, 0), (9, 0)].map(|replica| {
-            policy.give_up(0);
-            policy.record_list(list(&[replica]), 0, now);
-            policy.awaited
-        });
-        assert_eq!(awaited, [0, 1, 0, 0, 1, 0, 1]);
-    }
-
-    #[test]
-    fn a_replica_that_joins_does_not_bring_back_a_slow_one() {
-        let mut policy = listed(&[(9, 0)], 0);
-        policy.give_up(0);
-        policy.record_list(list(&[(9, 0), (9, 0)]), 0, Instant::now());
-        assert_eq!((policy.awaited, policy.established()), (1, 0));
-    }
-
-    #[test]
-    fn after_wait_has_failed_a_new_replica_needs_a_trial() {
-        let (mut policy, now) = (listed(&[(9, 0)], 0), Instant::now());
-        policy.stop_waiting(now);
-        policy.record_list(list(&[(9, 0), (9, 0)]), 0, now);
-        assert_eq!(policy.awaited, 0);
-        assert!(policy.end_trial(Some(2), now));
-        policy.record_list(list(&[(9, 0), (9, 0), (9, 0)]), 0, now);
-        assert_eq!(policy.awaited, 3);
-    }
-
-    #[test]
-    fn one_of_two_replicas_is_not_enough_until_the_other_is_given_up() {
-        let (mut policy, now) = (listed(&[(9, 0), (9, 0)], 0), Instant::now());
-        policy.overdue_since = Some(now);
-        assert!(!policy.is_satisfied(1) && !policy.may_give_up(now) && policy.may_give_up(now + MAX_SILENCE));
-        policy.record_list(list(&[(9, 0)]), 0, now);
-        assert_eq!((policy.may_give_up(now), policy.silence(now)), (true, None));
-        assert_eq!(policy.describe_missing(9), "replica r1");
-        assert!(policy.give_up(0) && !policy.is_satisfied(0) && policy.is_satisfied(1));
-    }
-
-    #[test]
-    fn a_slow_replica_must_still_report() {
-        let mut policy = listed(&[(9, 0)], 0);
-        let given_up = [false, false, false, false, true, false, false, false, false, false]
-            .map(|was_prompt| policy.record_success(was_prompt));
-        assert_eq!((given_up.iter().position(|it| *it), policy.needs_batch()), (Some(9), false));
-        policy.record_list(list(&[(9, 5)]), 0, Instant::now());
-        assert_eq!((policy.is_satisfied(0), policy.silence(Instant::now())), (false, Some(Duration::from_secs(3))));
+impl AwaitedReplicas {
+    pub(super) fn forget_timers(&mut self, start: Instant) {
+        self.listed_at = self.listed_at.and(Some(start));
+        (self.next_trial, self.trial_interval) = (None, Duration::ZERO);
     }
 }

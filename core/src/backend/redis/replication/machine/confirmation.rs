@@ -1,0 +1,197 @@
+//! The steps of a batch, from its first WAIT until it is confirmed or fails.
+
+use super::awaited::MAX_SILENCE;
+use super::events::{BatchFailure, BatchStep, Confirmation, Listing, ReplicaEvent, ReplicaNotice, WaitFailure};
+use super::state::ReplicaState;
+use crate::backend::redis::info::Info;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Calls fail once a confirmation has been overdue for this long. The nodes of a cluster need seconds to hear from each other.
+pub(super) const MAX_OVERDUE: Duration = Duration::from_secs(6);
+/// How long each later batch still tries.
+const MIN_BATCH_TIME: Duration = Duration::from_millis(500);
+/// The pause between the steps of a batch grows with the time for which it has been overdue.
+const STEP_INTERVAL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
+/// WAIT counts as unsupported after this many failures in one batch.
+const MAX_FAILURES: u32 = 2;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Batch {
+    started: Instant,
+    /// When its latest WAIT was sent or skipped.
+    pub round_started: Instant,
+    /// How many replicas have confirmed it.
+    pub confirmed: usize,
+    /// Whether the sentinels or the cluster have vouched for the primary since the confirmation became overdue.
+    pub is_vouched_for: bool,
+    /// The primary's offset after the batch's writes, once it has been read.
+    offset: Option<u64>,
+    /// The primary's former replication ID before the batch's latest list.
+    former_id: Option<String>,
+    failures: u32,
+    last_failure: Option<WaitFailure>,
+    /// A replica that is waited for has needed more than one WAIT.
+    is_slow: bool,
+    /// The primary has become a replica, so its own replicas prove nothing any more.
+    is_demoted: bool,
+}
+
+impl Batch {
+    fn new(now: Instant) -> Batch {
+        Batch {
+            started: now,
+            round_started: now,
+            confirmed: 0,
+            is_vouched_for: false,
+            offset: None,
+            former_id: None,
+            failures: 0,
+            last_failure: None,
+            is_slow: false,
+            is_demoted: false,
+        }
+    }
+}
+
+/// One transition of the running batch.
+struct BatchTurn<'a> {
+    state: &'a mut ReplicaState,
+    batch: Batch,
+    now: Instant,
+    notices: &'a mut Vec<ReplicaNotice>,
+}
+
+impl ReplicaState {
+    pub(super) fn advance_batch(
+        &mut self,
+        event: ReplicaEvent<'_>,
+        now: Instant,
+        notices: &mut Vec<ReplicaNotice>,
+    ) -> BatchStep {
+        let batch = self.batch.take().unwrap_or_else(|| Batch::new(now));
+        let mut turn = BatchTurn { state: self, batch, now, notices };
+        let step = match event {
+            ReplicaEvent::Waited(result) => turn.on_wait(result),
+            ReplicaEvent::Examined(listing) => turn.on_list(listing),
+            ReplicaEvent::Vouched(is_vouched_for) => turn.on_vouch(is_vouched_for),
+            _ => turn.start_round(),
+        };
+        if !matches!(step, BatchStep::End(_)) {
+            self.batch = Some(turn.batch);
+        }
+        step
+    }
+}
+
+impl BatchTurn<'_> {
+    fn start_round(&mut self) -> BatchStep {
+        self.batch.round_started = self.now;
+        if self.batch.is_demoted {
+            return self.examine();
+        }
+        match self.state.replicas.replicas_to_wait_for() {
+            Some(count) => BatchStep::Wait(count),
+            None => self.count(0).unwrap_or_else(|| self.examine()),
+        }
+    }
+
+    fn on_wait(&mut self, result: Result<Confirmation, WaitFailure>) -> BatchStep {
+        let failure = match result {
+            Ok(confirmation) => {
+                self.batch.is_slow |= !confirmation.is_prompt;
+                return self.count(confirmation.replicas).unwrap_or_else(|| self.examine());
+            }
+            Err(failure) => failure,
+        };
+        let weight = if failure == WaitFailure::Refused { MAX_FAILURES } else { 1 };
+        self.batch.failures = MAX_FAILURES.min(self.batch.failures + weight);
+        self.batch.last_failure = Some(failure);
+        if self.state.replicas.is_fixed() && self.batch.failures == MAX_FAILURES {
+            self.state.replicas.mark_overdue(self.batch.started);
+            return BatchStep::End(Err(BatchFailure::WaitFailed));
+        }
+        self.examine()
+    }
+
+    /// Records that this many replicas have the batch, and ends it if that is enough.
+    fn count(&mut self, confirmed: usize) -> Option<BatchStep> {
+        self.batch.confirmed = self.batch.confirmed.max(confirmed);
+        if !self.state.replicas.is_satisfied(self.batch.confirmed) {
+            return None;
+        }
+        if self.state.replicas.record_success(!self.batch.is_slow) {
+            self.notices.push(ReplicaNotice::TooSlow);
+        }
+        Some(BatchStep::End(Ok(())))
+    }
+
+    /// Asks why WAIT has not confirmed the batch.
+    fn examine(&mut self) -> BatchStep {
+        self.state.replicas.mark_overdue(self.batch.started);
+        self.batch.former_id.clone_from(&self.state.lineage.former_id);
+        BatchStep::List
+    }
+
+    fn on_list(&mut self, listing: Listing<'_>) -> BatchStep {
+        let info = listing.info;
+        self.state.record(listing);
+        if info.role == "slave" {
+            self.batch.is_demoted = true;
+            return self.check_successor(info);
+        }
+        if self.batch.is_demoted || (!info.role.is_empty() && info.former_replication_id != self.batch.former_id) {
+            return BatchStep::End(Err(BatchFailure::PrimaryChanged));
+        }
+        let offset = *self.batch.offset.get_or_insert(info.replicas.offset);
+        let failure = self.batch.last_failure.filter(|_| self.batch.failures == MAX_FAILURES);
+        if failure.is_some() && self.state.replicas.awaited() > 0 {
+            self.state.replicas.stop_waiting(self.now);
+            self.notices.push(ReplicaNotice::CannotWait);
+        }
+        // The replicas also report their offsets by themselves, once a second.
+        if let Some(end) = self.count(info.replicas.reached(offset).count()) {
+            return end;
+        }
+        match failure {
+            _ if self.state.replicas.is_fixed() => self.pause(),
+            Some(WaitFailure::OtherServer) => BatchStep::End(Err(BatchFailure::WaitFailed)),
+            _ => BatchStep::Vouch { silence: self.state.replicas.silence(self.now) },
+        }
+    }
+
+    /// A former primary can continue its successor's stream without a new copy only if the successor has all its writes.
+    fn check_successor(&mut self, info: &Info) -> BatchStep {
+        if info.follows_primary && info.former_replication_id.as_ref() == Some(&self.state.lineage.id) {
+            BatchStep::End(Ok(()))
+        } else if info.follows_primary || self.now >= self.batch.started + MAX_SILENCE {
+            BatchStep::End(Err(BatchFailure::Demoted))
+        } else {
+            self.pause()
+        }
+    }
+
+    /// Gives up the replicas that have had their time.
+    fn on_vouch(&mut self, is_vouched_for: bool) -> BatchStep {
+        let missing = self.state.replicas.describe_missing(self.batch.offset.unwrap_or(u64::MAX));
+        self.batch.is_vouched_for = is_vouched_for;
+        if is_vouched_for && self.state.replicas.may_give_up(self.now) {
+            self.batch.is_slow = false;
+            if self.state.replicas.give_up(self.batch.confirmed) {
+                self.notices.push(ReplicaNotice::GivenUp { missing });
+            }
+        } else if self.overdue_for() >= MAX_OVERDUE && self.now >= self.batch.started + MIN_BATCH_TIME {
+            return BatchStep::End(Err(BatchFailure::NotResponding { missing }));
+        }
+        self.pause()
+    }
+
+    fn overdue_for(&self) -> Duration {
+        self.now - self.state.replicas.overdue_since().unwrap_or(self.batch.started)
+    }
+
+    fn pause(&self) -> BatchStep {
+        let interval = (self.overdue_for() / 10).clamp(STEP_INTERVAL.0, STEP_INTERVAL.1);
+        BatchStep::Pause { until: self.state.replicas.is_overdue().then_some(self.batch.round_started + interval) }
+    }
+}
