@@ -1,7 +1,7 @@
 //! What one cluster node knows about itself and the other primaries, from CLUSTER NODES.
 
 use super::errors::send_command;
-use super::info::into_string;
+use super::info::{has_flag, into_string};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
 use redis::aio::MultiplexedConnection;
@@ -45,8 +45,8 @@ impl ClusterView {
             let fields: Vec<_> = line.splitn(9, ' ').collect();
             let [_id, _address, flags, _primary, _ping, pong, _epoch, link, slots] = fields[..] else { return None };
             let heard_at = Duration::from_millis(pong.parse().ok()?);
-            let is_connected = link == "connected" && !flags.contains("fail");
-            Some(PrimaryLine { is_this_node: flags.contains("myself"), heard_at, is_connected, slots })
+            let is_connected = link == "connected" && !has_flag(flags, "fail") && !has_flag(flags, "fail?");
+            Some(PrimaryLine { is_this_node: has_flag(flags, "myself"), heard_at, is_connected, slots })
         })
     }
 
@@ -90,6 +90,17 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(view(slots, "connected").own_slot(), expected, "{slots}");
+        }
+    }
+
+    #[test]
+    fn only_a_whole_flag_marks_a_primary_as_failed() {
+        for (flags, expected) in
+            [("master,nofailover", true), ("master,fail?", false), ("master,fail,nofailover", false)]
+        {
+            let ClusterView(nodes) = view(" 0-899", "connected");
+            let view = ClusterView(nodes.replace(" master ", &format!(" {flags} ")));
+            assert_eq!(view.has_majority(Duration::ZERO), expected, "{flags}");
         }
     }
 

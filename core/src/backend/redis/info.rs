@@ -172,6 +172,11 @@ pub(super) fn parse_time(reply: Value) -> Option<Duration> {
     Some(Duration::from_secs(parts.next()??).saturating_add(Duration::from_micros(parts.next()??)))
 }
 
+/// Whether a list of flags, such as `master,nofailover`, has this one.
+pub(super) fn has_flag(flags: &str, wanted: &str) -> bool {
+    flags.split(',').any(|flag| flag == wanted)
+}
+
 pub(crate) fn into_string(value: Value) -> String {
     match value {
         Value::BulkString(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -184,6 +189,7 @@ fn parse(reply: &str) -> Info {
     let facts = Facts(Ok(reply.to_owned()));
     let field = |name| facts.text(name).unwrap_or_default();
     let uptime = field("uptime_in_seconds").parse().unwrap_or(0_u64);
+    let has_mode = |mode| field("redis_mode") == mode || field("server_mode") == mode;
     Info {
         run_id: field("run_id"),
         replication_id: field("master_replid"),
@@ -191,8 +197,8 @@ fn parse(reply: &str) -> Info {
         follows_primary: field("master_link_status") == "up",
         replicas: ReplicaList::parse(reply),
         time: Duration::from_micros(field("server_time_usec").parse().unwrap_or_default()),
-        is_cluster: reply.contains("_mode:cluster"),
-        role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
+        is_cluster: has_mode("cluster"),
+        role: if has_mode("sentinel") { "sentinel".to_owned() } else { field("role") },
         uptime: Duration::from_secs(uptime.saturating_sub(1)),
         eviction_policy: matches!(checks::eviction(&facts), Ok((Some(_), _))).then(|| field("maxmemory_policy")),
         imitation: Imitation::of(&facts),

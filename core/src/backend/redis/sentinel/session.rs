@@ -1,7 +1,7 @@
 //! The connection to one sentinel, and the queries that are sent on it.
 
 use super::tally::Primary;
-use crate::backend::redis::{connection::Connector, errors::Outcome, reply::text};
+use crate::backend::redis::{connection::Connector, errors::Outcome, info::has_flag, reply::text};
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::runtime::executor::Task;
@@ -222,8 +222,8 @@ impl Contact {
         let silence_ms = field(details, "last-ok-ping-reply").and_then(|ms| ms.parse().ok());
         Contact {
             silence: silence_ms.map(|ms| (Instant::now(), Duration::from_millis(ms))),
-            is_lost: flags.contains("disconnected") || flags.contains("s_down"),
-            fails_over: flags.contains("failover_in_progress"),
+            is_lost: has_flag(&flags, "disconnected") || has_flag(&flags, "s_down"),
+            fails_over: has_flag(&flags, "failover_in_progress"),
         }
     }
 }
