@@ -30,8 +30,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Pool {
     idle: Mutex<Vec<(Socket, Instant)>>,
     permits: Arc<Semaphore>,
-    /// Notified when a connection turns out to lead to a replica.
-    demoted: Arc<Notify>,
+    /// Notified when a connection for transactions turns out to lead to a replica.
+    demoted: Option<Arc<Notify>>,
     /// Whether the task that closes idle connections is running.
     is_sweeping: AtomicBool,
     /// Caches the results of COMMAND INFO.
@@ -62,16 +62,17 @@ pub(crate) struct DedicatedConnection {
 
 impl Pool {
     pub(crate) fn for_transactions(demoted: Arc<Notify>, url: &Connector) -> Pool {
-        Pool { is_for_transactions: true, ..Pool::for_wait(demoted, url) }
+        Pool { demoted: Some(demoted), is_for_transactions: true, ..Pool::for_wait(url) }
     }
 
-    /// Its connections are not checked before use, because WAIT can be repeated on another.
-    pub(crate) fn for_wait(demoted: Arc<Notify>, url: &Connector) -> Pool {
+    /// Its connections are not checked before use, because WAIT can be repeated on another. They report no demotion: a balancer may
+    /// lead one to a replica while the shared connection is on the primary.
+    pub(crate) fn for_wait(url: &Connector) -> Pool {
         let (idle, is_sweeping, flags, generation) = Default::default();
         let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         // The connections are not re-authenticated, so they must not outlive a token.
         let max_age = url.credentials.as_ref().map(|_| REFRESH_EVERY);
-        Pool { idle, permits, demoted, is_sweeping, flags, max_age, generation, is_for_transactions: false }
+        Pool { idle, permits, demoted: None, is_sweeping, flags, max_age, generation, is_for_transactions: false }
     }
 
     /// Closes the idle connections, and retires those in use. Called when they lead to a former primary.
@@ -198,7 +199,7 @@ impl DedicatedConnection {
             None => Err(BackendError::timed_out(timeout)),
             Some(Ok(values)) => {
                 if values.iter().any(|value| matches!(value, Value::ServerError(e) if e.code() == "READONLY")) {
-                    self.pool.demoted.notify_one();
+                    self.pool.demoted.iter().for_each(|demoted| demoted.notify_one());
                 }
                 Ok(values)
             }

@@ -44,7 +44,7 @@ impl Replication {
         route: &Arc<Route>,
         timeouts: &Arc<AdaptiveTimeout>,
         settings: &Arc<ClientSettings>,
-        demoted: &Arc<Notify>,
+        _demoted: &Arc<Notify>,
     ) -> Option<Arc<Replication>> {
         if !settings.one_url || settings.confirm_replicas == Some(0) {
             return None;
@@ -54,7 +54,7 @@ impl Replication {
             route: route.clone(),
             timeouts: timeouts.clone(),
             settings: settings.clone(),
-            wait_connections: WaitConnections::new(demoted, route),
+            wait_connections: WaitConnections::new(route),
             queue: Mutex::default(),
             state: Mutex::new(ReplicaState::new(settings.confirm_replicas, has_sentinels(route))),
             changed: Notify::new(),

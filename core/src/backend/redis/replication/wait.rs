@@ -13,7 +13,6 @@ use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use redis::{Pipeline, Value};
 use std::sync::{Arc, Mutex};
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub(super) const PRIMARY_CHANGED: &str = "the primary changed";
@@ -30,9 +29,9 @@ pub(super) struct WaitConnections {
 }
 
 impl WaitConnections {
-    pub(super) fn new(demoted: &Arc<Notify>, route: &Route) -> WaitConnections {
+    pub(super) fn new(route: &Route) -> WaitConnections {
         WaitConnections {
-            pool: Arc::new(Pool::for_wait(demoted.clone(), route)),
+            pool: Arc::new(Pool::for_wait(route)),
             run_id: Mutex::default(),
             key: Mutex::default(),
             connected_at: Mutex::new(Some(Instant::now())),
