@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import socket
 import sys
 from pathlib import Path
 from types import SimpleNamespace
@@ -148,6 +149,24 @@ def test_eviction_is_the_risk_that_ping_warns_of(start: Start, bed: Bed) -> None
     assert "volatile-lru" in finding["detail"]
     (warning,) = json.loads(start("quorlock", "ping", "--json").exits().out)[0]["warnings"]
     assert warning.startswith(f"{finding['effect']}: {finding['fix']}") and "reject all writes" in warning
+
+
+def test_accepting_a_policy_that_is_refused_is_not_offered(start: Start, bed: Bed) -> None:
+    bed.cmd(0, "CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")
+    bed.cmd(0, "CONFIG", "SET", "maxmemory", "1gb")
+    refused = start("quorlock", "doctor").exits(69)
+    assert "refuses all locks" in refused.out and "--accept eviction" not in refused.out + refused.err
+    assert "--accept eviction" in start("quorlock", "doctor", "--restart-guard=false").exits(1).out
+
+
+def test_a_replica_that_the_client_never_awaits_is_unknown(start: Start, bed: Bed, url: str) -> None:
+    """The server lists a follower without a port, as Redis Enterprise lists its replicas."""
+    bed.cmd(0, "CONFIG", "SET", "repl-diskless-sync-delay", 0)
+    with socket.create_connection(("127.0.0.1", int(port(url)))) as follower:
+        follower.sendall(b"PSYNC ? -1\r\n")
+        eventually(lambda: "state=online" in bed.cmd(0, "INFO", "replication"))
+        report = Report(start)
+    assert report.status("replication") == "unknown" and "waits for 0 of 1 replicas" in repr(report), report
 
 
 def test_the_documented_user_is_enough_and_its_password_is_not_shown(start: Start, bed: Bed, url: str) -> None:

@@ -1,5 +1,7 @@
 //! Judges the settings of one Redis server, from its replies to INFO and CONFIG GET. It uses no I/O.
 
+use super::info::is_safe_policy;
+use super::replica_list::ReplicaList;
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{COST_OF_MOVING, Check, NO_COST, Remedy, Risk};
 use std::time::Duration;
@@ -28,6 +30,17 @@ pub(super) const EVICTS: Risk = Risk::new(
     "a full server rejects locks and your application's writes, so never do this on a cache",
 )])
 .fenced();
+/// Fencing does not cover this, because the client refuses the locks.
+const EVICTS_HELD_LOCKS: Risk = Risk::new(
+    Check::Eviction,
+    "this policy can evict a lock that is in use, so the client refuses all locks",
+    "give the locks their own server",
+    COST_OF_MOVING,
+)
+.or(&[(
+    "set maxmemory-policy to volatile-lru or allkeys-lru",
+    "the server evicts other keys of your application than before",
+)]);
 const FORGETS_WITHOUT_AOF: Risk = Risk::new(
     Check::Persistence,
     "a crash or a power failure can lose a held lock, which admits a second holder",
@@ -132,6 +145,13 @@ pub(super) fn eviction(info: &Facts) -> Verdict {
     risk_if(!["", "noeviction"].contains(&&*policy), EVICTS, format!("maxmemory-policy is {policy}"))
 }
 
+/// Like [`eviction`], for a client that refuses an unsafe policy.
+pub(super) fn enforced_eviction(info: &Facts) -> Verdict {
+    let (risk, detail) = eviction(info)?;
+    let is_safe = is_safe_policy(&info.text("maxmemory_policy")?);
+    Ok((risk.map(|risk| if is_safe { risk } else { EVICTS_HELD_LOCKS }), detail))
+}
+
 pub(super) fn persistence(info: &Facts, config: &Facts, protection: Protection) -> Verdict {
     if protection.is_guarded {
         return ok("the restart guard covers a restart");
@@ -158,6 +178,7 @@ pub(super) fn replication(
     protection: Protection,
 ) -> [(Check, Verdict); 2] {
     let Protection { is_guarded, confirm_replicas, has_witnesses } = protection;
+    let awaited = info.0.as_deref().map_or(0, |info| ReplicaList::parse(info).online.len() as u32);
     let judge = |risk, default_covers: bool, cover: &dyn Fn(u32) -> Option<Verdict>| -> Verdict {
         let connected = info.get::<u32>("connected_slaves")?;
         let count = connected.max(known_replicas.unwrap_or(0));
@@ -170,9 +191,16 @@ pub(super) fn replication(
                  Redis's manual"
             );
         }
+        let is_covered_by_default = confirm_replicas.is_none() && default_covers && connected > 0;
         let verdict = match count {
             0 => ok("there is no replica"),
-            _ if confirm_replicas.map_or(default_covers && connected > 0, |required| count <= required) => ok(detail),
+            _ if is_covered_by_default && awaited < connected => cover(count).unwrap_or_else(|| {
+                Err(format!(
+                    "the client waits for {awaited} of {connected} replicas: the others are tools, still wait for their copy, or are \
+                     listed without a port, a state or an offset"
+                ))
+            }),
+            _ if is_covered_by_default || confirm_replicas.is_some_and(|required| count <= required) => ok(detail),
             _ => cover(count).unwrap_or_else(|| risk_if(true, risk, detail)),
         }?;
         if verdict.0.is_none() && known_replicas.is_none() {
@@ -221,6 +249,8 @@ mod tests {
     use super::*;
     use crate::backend::checks::tests::{facts, status};
 
+    const REPLICA: &str = "ip=a,port=7,state=online,offset=9,lag=0";
+
     fn fixed(is_guarded: bool, confirm_replicas: u32) -> Protection {
         Protection { is_guarded, confirm_replicas: Some(confirm_replicas), has_witnesses: false }
     }
@@ -228,13 +258,39 @@ mod tests {
     #[test]
     fn the_default_covers_a_failover_and_with_witnesses_also_an_old_primary() {
         for (info, known, has_witnesses, expected) in [
-            ("connected_slaves:2", 0, false, ["ok", "risk"]),
-            ("connected_slaves:2", 3, true, ["ok", "ok"]),
+            (&*format!("connected_slaves:1 slave0:{REPLICA}"), 0, false, ["ok", "risk"]),
+            (&format!("connected_slaves:2 slave0:{REPLICA} slave1:{REPLICA}"), 3, true, ["ok", "ok"]),
             ("connected_slaves:0", 1, true, ["risk", "risk"]),
         ] {
             let protection = Protection { is_guarded: false, confirm_replicas: None, has_witnesses };
             let verdicts = replication(&facts(info), &facts(""), Some(known), protection);
             assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), expected, "{info} {known}");
+        }
+    }
+
+    #[test]
+    fn the_default_is_unknown_for_a_replica_that_it_never_awaits() {
+        // Redis Enterprise, Dragonfly and Kvrocks.
+        for (field, replacement) in [("port=7", "port=0"), (",offset=9", ""), (",state=online", "")] {
+            let info = facts(&format!("connected_slaves:1 slave0:{}", REPLICA.replace(field, replacement)));
+            for (is_guarded, confirm_replicas, expected) in
+                [(false, None, ["unknown", "unknown"]), (true, None, ["ok", "unknown"]), (false, Some(1), ["ok", "ok"])]
+            {
+                let protection = Protection { is_guarded, confirm_replicas, has_witnesses: true };
+                let verdicts = replication(&info, &facts(""), Some(0), protection);
+                assert_eq!(verdicts.map(|(_, verdict)| status(verdict)), expected, "{field} {confirm_replicas:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn fencing_does_not_cover_a_policy_that_is_refused() {
+        for (info, expected) in [
+            ("maxmemory:9 maxmemory_policy:volatile-lru", Some(true)),
+            ("maxmemory:9 maxmemory_policy:volatile-lrm", Some(false)),
+            ("maxmemory:0 maxmemory_policy:allkeys-lfu", None),
+        ] {
+            assert_eq!(enforced_eviction(&facts(info)).unwrap().0.map(|risk| risk.is_fenced()), expected, "{info}");
         }
     }
 

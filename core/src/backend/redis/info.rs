@@ -172,6 +172,11 @@ pub(super) fn parse_time(reply: Value) -> Option<Duration> {
     Some(Duration::from_secs(parts.next()??).saturating_add(Duration::from_micros(parts.next()??)))
 }
 
+/// Whether a `maxmemory-policy` is known to spare a lock that its holder reads every second.
+pub(crate) fn is_safe_policy(policy: &str) -> bool {
+    policy == "noeviction" || policy.ends_with("-lru")
+}
+
 /// Whether a list of flags, such as `master,nofailover`, has this one.
 pub(super) fn has_flag(flags: &str, wanted: &str) -> bool {
     flags.split(',').any(|flag| flag == wanted)
@@ -222,5 +227,13 @@ mod tests {
         let promoted = parse(&reply.replace(&zeros, "ef56").replace("maxmemory:0", "maxmemory:9"));
         assert!(promoted.was_promoted() && promoted.eviction_policy.as_deref() == Some("allkeys-lru"));
         assert_eq!(parse("nonsense"), Info::default());
+    }
+
+    #[test]
+    fn only_policies_that_are_known_to_spare_a_lock_are_safe() {
+        assert!(["noeviction", "allkeys-lru", "volatile-lru"].into_iter().all(is_safe_policy));
+        assert!(
+            !["volatile-lrm", "optimistic-volatile", "allkeys-lfu", "volatile-ttl"].into_iter().any(is_safe_policy)
+        );
     }
 }

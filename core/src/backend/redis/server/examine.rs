@@ -74,10 +74,14 @@ impl Inner {
         // If the server refuses to identify itself, the restart guard has recorded a risk.
         let identified =
             if is_identified { ok("the server reports its run ID") } else { Err("no run ID was read".into()) };
+        let eviction = match self.settings.restart_guard {
+            Some(false) => checks::eviction(&info),
+            _ => checks::enforced_eviction(&info),
+        };
         let mut verdicts = vec![
             (Check::Permissions, permissions),
             (Check::RestartDetection, identified),
-            (Check::Eviction, checks::eviction(&info)),
+            (Check::Eviction, eviction),
             (Check::Persistence, persistence),
             (Check::Fifo, fifo),
             (Check::Connections, checks::connections(&info)),
