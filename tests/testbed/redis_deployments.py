@@ -2,7 +2,6 @@
 
 import contextlib
 import re
-import time
 
 import quorlock
 import redis
@@ -159,15 +158,11 @@ class Sentinel(Redis):
         return [self.leader()]
 
     def switch_over(self):
-        """Follows the manual's recipe. Sentinels would also promote a replica that the primary is still copying to."""
-
         def begins():
             with contextlib.suppress(redis.ResponseError):
                 return self.command(self.seeds()[0], "SENTINEL", "FAILOVER", "mymaster")
 
         old = self.leader()
-        until(lambda: "state=online" in (self.info(old, "slave0") or ""), "the primary lists its replica as online")
-        time.sleep(1)
         until(begins, "the sentinels know a healthy replica")
         until(lambda: self.is_replaced(old), "the sentinels name the new primary")
 
