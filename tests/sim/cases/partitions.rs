@@ -260,3 +260,15 @@ fn a_new_client_waits_500_ms_for_a_sentinel_that_could_end_the_grace_period() {
         assert_fails(Unavailable, takes(505..=520, acquire(&client, "a", NO_WAIT)).await);
     });
 }
+
+#[test]
+fn one_of_two_sentinels_vouches_for_the_primary() {
+    case(Sentinels, async || {
+        server(4).remove_sentinel();
+        let client = running_client("redis+sentinel://n2,n3/primary").await;
+        advance(secs(2)).await;
+        [server(1), server(3)].into_iter().for_each(|server| server.stop(FOREVER));
+        advance(secs(3)).await;
+        release(&takes(2..=600, acquire(&client, "a", NO_WAIT)).await.unwrap()).await;
+    });
+}

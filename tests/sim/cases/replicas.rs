@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 /// In each of them, server 0 is the primary for the hash tag `b`.
 const REPLICATED: [Servers; 3] = [DnsName, Sentinels, Cluster];
+const WITH_WITNESSES: [Servers; 2] = [Sentinels, Cluster];
 const GIVEN_UP: &str = "continuing without it";
 
 /// Starts a client that has its connections and scripts, and a stock of 100.
@@ -288,7 +289,7 @@ fn a_short_wait_needs_a_returned_replica_once_that_has_been_prompt() {
 
 #[test]
 fn a_distant_replica_is_given_up_after_five_writes() {
-    cases(REPLICATED, async || {
+    case(DnsName, async || {
         let client = running_client().await;
         server(0).delay_replica(ms(70));
         for _ in 0..5 {
@@ -304,7 +305,7 @@ fn a_distant_replica_is_given_up_after_five_writes() {
 
 #[test]
 fn a_slow_replica_is_awaited_again_once_it_is_prompt() {
-    cases(REPLICATED, async || {
+    case(DnsName, async || {
         let client = running_client().await;
         server(0).delay_replica(ms(70));
         for _ in 0..5 {
@@ -359,4 +360,276 @@ fn a_fixed_confirm_replicas_gives_no_replica_up_and_sends_no_update_in_vain() {
         advance(secs(5)).await;
         assert_eq!(sell(&client).await.unwrap(), Some(99));
     });
+}
+
+#[test]
+fn a_distant_replica_that_can_be_promoted_stays_awaited() {
+    cases(WITH_WITNESSES, async || {
+        let client = running_client().await;
+        server(0).delay_replica(ms(120));
+        for _ in 0..10 {
+            sell(&client).await.unwrap();
+            assert_replicated("{b}stock");
+        }
+        let before = count("WAIT");
+        for _ in 0..30 {
+            sell(&client).await.unwrap();
+            assert_replicated("{b}stock");
+        }
+        assert_eq!((count("WAIT") - before, warned("replica-priority"), warnings().len()), (30, 1, 1));
+        takes(122..=128, sell(&client)).await.unwrap();
+    });
+}
+
+#[test]
+fn a_distant_replica_is_given_up_only_while_it_cannot_be_promoted() {
+    cases(WITH_WITNESSES, async || {
+        let client = running_client().await;
+        server(0).allow_promotion(false);
+        server(0).delay_replica(ms(70));
+        for _ in 0..5 {
+            takes(72..=90, pair(&client)).await;
+        }
+        for _ in 0..60 {
+            takes(4..=4, pair(&client)).await;
+            advance(ms(200)).await;
+        }
+        server(0).allow_promotion(true);
+        for _ in 0..60 {
+            pair(&client).await;
+            advance(ms(200)).await;
+        }
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_distant_replica_stays_awaited_if_the_sentinels_do_not_list_it() {
+    case(Sentinels, async || {
+        (2..5).for_each(|sentinel| server(sentinel).deny("SENTINEL REPLICAS"));
+        let client = running_client().await;
+        server(0).allow_promotion(false);
+        server(0).delay_replica(ms(70));
+        for _ in 0..20 {
+            sell(&client).await.unwrap();
+            assert_replicated("{b}stock");
+        }
+    });
+}
+
+#[test]
+fn a_distant_replica_that_was_silent_is_awaited_once_it_has_caught_up() {
+    cases(WITH_WITNESSES, async || {
+        let client = running_client().await;
+        server(0).delay_replica(ms(120));
+        server(0).stall_copies(secs(3));
+        takes(2_000..=2_300, pair(&client)).await;
+        for _ in 0..10 {
+            pair(&client).await;
+            advance(ms(200)).await;
+        }
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_replica_that_is_given_up_does_not_confirm_in_place_of_another() {
+    cases(WITH_WITNESSES, async || {
+        server(0).add_reader(ms(70));
+        let client = running_client().await;
+        for _ in 0..5 {
+            pair(&client).await;
+        }
+        takes(6..=8, pair(&client)).await;
+        server(0).add_reader(ms(1));
+        server(0).delay_replica(ms(20));
+        takes(22..=28, sell(&client)).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_tool_does_not_confirm_in_place_of_the_replica() {
+    for confirm_replicas in [None, Some(1)] {
+        cases(REPLICATED, async || {
+            let _stock = running_client().await;
+            let client = client_with(|it| confirm_replicas.into_iter().fold(it, |it, n| it.confirm_replicas(n))).await;
+            sell(&client).await.unwrap();
+            server(0).add_tool();
+            server(0).delay_replica(ms(20));
+            advance(secs(1)).await;
+            takes(22..=28, sell(&client)).await.unwrap();
+            assert_replicated("{b}stock");
+        });
+    }
+}
+
+#[test]
+fn a_busy_primary_does_not_make_its_replica_count_as_slow() {
+    cases(REPLICATED, async || {
+        let client = running_client().await;
+        let keep_busy = async {
+            loop {
+                server(0).freeze(ms(60));
+                advance(ms(61)).await;
+            }
+        };
+        let sales = async {
+            for _ in 0..20 {
+                sell(&client).await.unwrap();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = keep_busy => {}
+            () = sales => {}
+        }
+        assert_eq!(warned("too slow to wait for"), 0, "the primary is slow");
+    });
+}
+
+#[test]
+fn io_threads_do_not_delay_a_confirmation() {
+    cases(REPLICATED, async || {
+        server(0).use_io_threads();
+        let client = running_client().await;
+        for (delay, bounds) in [(0, 4..=9), (30, 34..=48)] {
+            server(0).delay_replica(ms(delay));
+            for _ in 0..10 {
+                takes(bounds.clone(), sell(&client)).await.unwrap();
+                advance(ms(13)).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn without_io_threads_no_ping_accompanies_a_wait() {
+    case(DnsName, async || {
+        let client = running_client().await;
+        server(0).delay_replica(ms(30));
+        let before = count("PING");
+        pair(&client).await;
+        assert_eq!(count("PING"), before);
+    });
+}
+
+/// Stops the replica, and returns a client that has gone on without it just before it connects again.
+async fn client_at_return_of_replica() -> Process {
+    let (client, start) = (running_client().await, Stopwatch::start());
+    server(1).stop(secs(5));
+    sell(&client).await.unwrap();
+    start.advance_to(4_990).await;
+    sell(&client).await.unwrap();
+    start.advance_to(5_000).await;
+    client
+}
+
+#[test]
+fn a_replica_is_awaited_from_the_start_of_its_snapshot() {
+    cases(REPLICATED, async || {
+        let (client, start) = (client_at_return_of_replica().await, Stopwatch::start());
+        server(0).resync_replica(secs(5), secs(1));
+        while start.elapsed() < 4_980 {
+            takes(2..=12, sell(&client)).await.unwrap();
+            pair(&client).await;
+            client.atomic().increment_from("{b}stock", 1, 100, 0, None).await.unwrap();
+        }
+        start.advance_to(5_000).await;
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn under_sentinel_a_snapshot_that_begins_without_a_delay_is_noticed_by_the_next_write() {
+    case(Sentinels, async || {
+        let client = client_at_return_of_replica().await;
+        server(0).resync_replica(ms(0), secs(1));
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_long_snapshot_delays_calls_once() {
+    cases(REPLICATED, async || {
+        let client = client_at_return_of_replica().await;
+        server(0).resync_replica(ms(0), secs(20));
+        advance(secs(1)).await;
+        takes(2_000..=2_300, pair(&client)).await;
+        for _ in 0..30 {
+            takes(4..=4, pair(&client)).await;
+            advance(ms(500)).await;
+        }
+        server(0).delay_replica(ms(20));
+        advance(secs(4)).await;
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_cluster_without_automatic_failover_goes_on_without_a_replica() {
+    case(Cluster, async || {
+        server(0).allow_promotion(false);
+        let client = running_client().await;
+        server(1).stop(FOREVER);
+        release(&takes(52..=62, client.lock("b").try_acquire()).await.unwrap().unwrap()).await;
+    });
+}
+
+#[test]
+fn a_balancer_that_leads_to_replicas_fails_no_call_and_closes_no_connection() {
+    case(DnsName, async || {
+        spread_name_over_replicas();
+        let client = client().await;
+        server(0).delay_replica(ms(20));
+        client.atomic().increment_from("{b}stock", 100, 100, 0, None).await.unwrap();
+        assert_replicated("{b}stock");
+        advance(secs(1)).await;
+        pair(&client).await;
+        assert_eq!((server(0).connections().len(), server(1).connections().len(), warnings()), (2, 2, vec![]));
+    });
+}
+
+#[test]
+fn behind_a_plain_address_server_timeout_limits_the_wait_for_a_frozen_replica() {
+    case(DnsName, async || {
+        let _stock = running_client().await;
+        let client = client_with(|it| it.server_timeout(ms(250))).await;
+        pair(&client).await;
+        server(0).freeze_replica(FOREVER);
+        let _lease = takes(200..=250, client.lock("b").try_acquire()).await.unwrap();
+        takes(200..=250, sell(&client)).await.unwrap();
+    });
+}
+
+#[test]
+fn server_timeout_skips_no_replica_that_witnesses_can_promote() {
+    cases(WITH_WITNESSES, async || {
+        let _stock = running_client().await;
+        let client = client_with(|it| it.server_timeout(ms(50))).await;
+        server(0).delay_replica(ms(120));
+        sell(&client).await.unwrap();
+        assert_replicated("{b}stock");
+    });
+}
+
+#[test]
+fn a_wait_that_ends_during_a_confirmation_names_the_replica() {
+    for is_queued in [false, true] {
+        cases(WITH_WITNESSES, async || {
+            let (client, holder) = (running_client().await, running_client().await);
+            let lease = holder.lock("b").acquire().await.unwrap();
+            let attempt = client.spawn(client.lock(if is_queued { "b" } else { "{b}free" }).wait(secs(1)).acquire());
+            server(0).cut_off();
+            advance(ms(100)).await;
+            release(&lease).await;
+            let error = assert_fails(Unavailable, takes(880..=910, attempt).await).to_string();
+            assert!(error.contains("granted, but replica n1:6379 did not confirm it"), "the cause is missing: {error}");
+        });
+    }
 }

@@ -4,6 +4,7 @@
 //! Every message takes 1 ms, so a round trip takes 2 ms. A script's first use on a server takes a second round trip. Computing takes no time,
 //! and all clocks are exact. Each fault takes its duration, which may be [`FOREVER`].
 
+mod followers;
 mod logs;
 mod process;
 mod server;
@@ -11,6 +12,7 @@ mod time;
 
 pub use crate::database::Database;
 pub use crate::plan::Servers::{self, Cluster, DnsName, Quorum, Sentinels, Single};
+pub use followers::spread_name_over_replicas;
 pub use logs::{logged, warnings};
 pub use process::{Process, Task, client, client_with, copy, unconnected_client, unconnected_client_of};
 pub use server::{Server, balance_name, server, servers, set_latency, set_lookup_time};

@@ -89,17 +89,21 @@ impl World {
         }))
     }
 
-    /// Lists the primaries as `node` sees them. Nodes hear from each other once a second.
+    /// Lists the primaries, and the replicas that cannot be promoted, as `node` sees them. Nodes hear from each other once a second.
     fn node_list(&self, node: usize) -> Reply {
         let server = &self.nodes[node];
         let silence =
             server.cut_off_since.filter(|_| !server.has_frozen_replica).map_or(now() % SECOND, |at| now() - at);
         let heard_ms = (server.clock.read() - silence) / MS;
+        // One configuration file usually serves all nodes, so the primaries have the flag too.
+        let barred = &server.followers.unpromotable;
+        let option = if barred.is_empty() { "" } else { ",nofailover" };
+        let replica = |host| format!("id {host}:6379@16379 slave,nofailover id 0 {heard_ms} 0 connected\n");
         let line = |(half, primary): (usize, &usize)| {
             let flags = if *primary == node { "myself,master" } else { "master" };
-            format!("id n{primary} {flags} - 0 {heard_ms} 0 connected {}-{}\n", half * 8192, half * 8192 + 8191)
+            format!("id n{primary} {flags}{option} - 0 {heard_ms} 0 connected {}-{}\n", half * 8192, half * 8192 + 8191)
         };
-        Reply::text(self.primaries.iter().enumerate().map(line).collect::<String>())
+        Reply::text(self.primaries.iter().enumerate().map(line).chain(barred.iter().map(replica)).collect::<String>())
     }
 
     fn slot_table(&self) -> Reply {

@@ -10,6 +10,7 @@ mod cluster;
 mod data_loss;
 mod database;
 mod faults;
+mod followers;
 mod history;
 mod machine;
 mod maintenance;

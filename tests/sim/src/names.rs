@@ -14,6 +14,8 @@ pub enum Route {
     To(usize),
     /// To the one of the first two servers that has fewer connections, as with HAProxy's `leastconn`.
     LeastConnections,
+    /// To the first server for one connection in three, and otherwise to the second, as with a primary and two replicas in turn.
+    InTurn,
 }
 
 #[derive(Default)]
@@ -37,6 +39,7 @@ impl World {
             (Some(number), _) => number.parse().ok().filter(|node| *node < self.nodes.len()),
             (None, Route::Primary) => Some(self.primaries[0]),
             (None, Route::To(node)) => Some(node),
+            (None, Route::InTurn) => Some(usize::from(!self.connections.len().is_multiple_of(3))),
             (None, Route::LeastConnections) => {
                 (0..2).min_by_key(|node| self.connections_where(|it| it.node == *node).len())
             }

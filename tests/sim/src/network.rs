@@ -2,6 +2,7 @@
 
 use crate::clock::{MS, SECOND, Us, now, sleep};
 use crate::faults::Kind;
+use crate::followers::block_in_wait;
 use crate::history::Event;
 use crate::malformed;
 use crate::plan::seeded_rng;
@@ -151,13 +152,7 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
                 return;
             }
             if command[0] == b"WAIT" {
-                let limit = now() + String::from_utf8_lossy(&command[2]).parse::<Us>().expect("a time") * MS;
-                // Redis ends a WAIT when the server becomes a replica.
-                while now() < limit
-                    && !with(|world| world.is_replicated(id) || world.nodes[node].engine.keyspace.read_only)
-                {
-                    sleep(MS).await;
-                }
+                block_in_wait(id, node, &command).await;
             }
             with(|world| {
                 if std::mem::replace(&mut world.nodes[node].last_sent, sent) > sent {

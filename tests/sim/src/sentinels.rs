@@ -4,6 +4,7 @@
 //! only prolong the disruption that another fault has caused: a client that has to reconnect waits for them.
 
 use crate::clock::{MS, SECOND, now, sleep};
+use crate::followers::SECOND_HOST;
 use crate::plan::{Plan, Servers, seeded_rng};
 use crate::world::{World, with};
 use fastrand::Rng;
@@ -23,6 +24,8 @@ pub struct Sentinels {
     only_informed: Option<usize>,
     /// The primary that the first sentinel has begun to replace.
     pub failover_of: Option<usize>,
+    /// The sentinel that is not part of the deployment.
+    pub removed: Option<usize>,
 }
 
 /// Starts the one kind of sentinel fault that this seed has, if any.
@@ -119,20 +122,34 @@ impl World {
                 let flags = if fails_over { "master,failover_in_progress" } else { "master" };
                 let fixed =
                     ["ip", &ip, "port", "6379", "num-slaves", "1", "flags", flags, "last-ok-ping-reply", &silence];
+                let others = if self.sentinels.removed.is_some() { "1" } else { "2" };
                 list(
-                    &[&fixed[..], &["config-epoch", &epoch, "role-reported-time", &age, "num-other-sentinels", "2"]]
+                    &[&fixed[..], &["config-epoch", &epoch, "role-reported-time", &age, "num-other-sentinels", others]]
                         .concat(),
+                )
+            }
+            b"REPLICAS" => {
+                let replica = |host: &str| {
+                    let is_barred = self.nodes[primary].followers.unpromotable.iter().any(|it| it == host);
+                    list(&["ip", host, "port", "6379", "slave-priority", if is_barred { "0" } else { "100" }])
+                };
+                let second = self.nodes[primary].followers.second.iter().filter(|it| it.port != 0);
+                Reply::List(
+                    second.map(|_| replica(SECOND_HOST)).chain([replica(&format!("n{}", primary ^ 1))]).collect(),
                 )
             }
             _ => {
                 let cut = self.nodes[..2].iter().find_map(|it| it.cut_off_since.filter(|_| !it.has_frozen_replica));
-                let peer = |peer| {
+                let peer = |peer: usize| {
                     let is_apart = self.sentinels.stale.is_some_and(|(stale, ..)| stale == node || stale == peer);
                     let silence = cut.filter(|_| is_apart).map_or(now() % SECOND, |since| now() - since);
                     let (ip, id, silence) = (format!("n{peer}"), format!("id{peer}"), (silence / MS).to_string());
-                    list(&["ip", &ip, "port", "26379", "runid", &id, "last-ok-ping-reply", &silence])
+                    let flags = if self.nodes[peer].started > now() { "sentinel,disconnected" } else { "sentinel" };
+                    list(&["ip", &ip, "port", "26379", "runid", &id, "flags", flags, "last-ok-ping-reply", &silence])
                 };
-                Reply::List(NODES.filter(|peer| *peer != node).map(peer).collect())
+                Reply::List(
+                    NODES.filter(|peer| *peer != node && Some(*peer) != self.sentinels.removed).map(peer).collect(),
+                )
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Servers: the engine of `memory://` with a clock, a disk, and optionally a replica. What each script does to a lock goes into the history.
 
 use crate::clock::{Clock, MS, SECOND, Us, now};
+use crate::followers::Followers;
 use crate::history::{Event, Lock, ScriptRun, Token, name_of};
 use crate::plan::{Plan, Servers, seeded_rng};
 use crate::world::{World, after};
@@ -37,6 +38,7 @@ pub struct Node {
     pub lags_until: Us,
     /// How much longer than a message each write takes to its replica.
     pub replica_delay: Us,
+    pub followers: Followers,
     /// Since when its replica has not reported, during a partition.
     pub cut_off_since: Option<Us>,
     /// The same is due to the replica, so that the sentinels and the other nodes still reach this server.
@@ -82,6 +84,7 @@ impl Node {
                 replicated,
                 lags_until,
                 replica_delay: 0,
+                followers: Followers::default(),
                 cut_off_since: None,
                 has_frozen_replica: false,
                 last_sent,
@@ -150,7 +153,7 @@ impl World {
             name if loading && !matches!(name, b"HELLO" | b"CLIENT" | b"SUBSCRIBE" | b"UNSUBSCRIBE") => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
             }
-            b"WAIT" => Reply::Int(self.is_replicated(id).into()),
+            b"WAIT" => Reply::Int(self.count_acknowledgements(id)),
             b"SENTINEL" => self.sentinel_reply(node, command),
             // A client's health check.
             b"EVAL" if command[1] == b"return 1" => Reply::Int(1),
@@ -205,12 +208,9 @@ impl World {
         let is_followed = replica.is_some_and(|it| it.engine.keyspace.read_only && it.started <= now());
         // A primary that is cut off does not see a promotion. Redis counts the lag in whole seconds of its clock.
         let lag = cut_off_since.map(|since| now() / SECOND - since / SECOND).or(is_followed.then_some(0));
-        let (offset, acknowledged) =
-            (engine.keyspace.writes + 1, self.nodes[node].replicated.map_or(0, |writes| writes + 1));
-        let line = |lag| format!("slave0:ip=n{},port=6379,state=online,offset={acknowledged},lag={lag}\n", node ^ 1);
         // Any number that changes with each start of the replica.
         let syncs = replica.map_or(0, |it| if it.started <= now() { it.started } else { 0 });
-        let listed = lag.map(line).unwrap_or_default();
+        let (listed, offset) = (self.list_followers(node, lag), engine.keyspace.writes + 1);
         let replica = format!("{listed}master_repl_offset:{offset}\nsync_full:1\nsync_partial_ok:{syncs}\n");
         let used = self.nodes[node].used_percent;
         let memory = |(policy, count)| {
@@ -233,6 +233,7 @@ impl World {
         if !self.has_replicas() {
             return;
         }
+        self.feed_second_follower(node);
         let Node { ref engine, started, promoted, lags_until, replica_delay, .. } = self.nodes[node];
         let (keys, writes) = (engine.keyspace.keys.clone(), engine.keyspace.writes);
         after((self.plan.latency + replica_delay).max(lags_until - now()), move |world| {

@@ -5,6 +5,7 @@ use super::info::{has_flag, into_string};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
 use redis::aio::MultiplexedConnection;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const LACKS_NODES: Risk = Risk::new(
@@ -48,6 +49,16 @@ impl ClusterView {
             let is_connected = link == "connected" && !has_flag(flags, "fail") && !has_flag(flags, "fail?");
             Some(PrimaryLine { is_this_node: has_flag(flags, "myself"), heard_at, is_connected, slots })
         })
+    }
+
+    /// The addresses of the replicas that the cluster never promotes by itself (`cluster-replica-no-failover`).
+    pub(super) fn unpromotable_replicas(&self) -> BTreeSet<String> {
+        let address_if_barred = |line: &str| {
+            let mut fields = line.split(' ').skip(1);
+            let (address, flags) = (fields.next()?.split('@').next()?, fields.next()?);
+            (has_flag(flags, "slave") && has_flag(flags, "nofailover")).then(|| address.to_owned())
+        };
+        self.0.lines().filter_map(address_if_barred).collect()
     }
 
     /// The highest slot that this node owns and is not migrating. Resharding moves the lowest slots first.

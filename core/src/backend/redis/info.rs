@@ -38,6 +38,7 @@ pub(crate) struct Info {
     /// `maxmemory-policy`, if the server evicts keys when it is full.
     pub eviction_policy: Option<String>,
     pub imitation: Option<Imitation>,
+    pub has_io_threads: bool,
 }
 
 /// A hash of `run_id`, which identifies one start of one server.
@@ -100,9 +101,13 @@ pub(super) async fn confirm_cluster(mut info: Info, connection: &MultiplexedConn
     info
 }
 
-/// Reads the role and the replicas.
-pub(super) async fn fetch_replication(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
-    read_sections(connection, &["replication"]).await
+/// Reads the role and the replicas. While one `is_syncing`, this also finds out whether its snapshot has begun.
+pub(super) async fn fetch_replication(
+    connection: &MultiplexedConnection,
+    is_syncing: bool,
+) -> Result<Info, BackendError> {
+    // In the other order, a snapshot that ends between the two replies would seem not to have begun.
+    read_sections(connection, if is_syncing { &["persistence", "replication"] } else { &["replication"] }).await
 }
 
 /// Whether this reply to `INFO replication` comes from a primary.
@@ -207,6 +212,7 @@ fn parse(reply: &str) -> Info {
         uptime: Duration::from_secs(uptime.saturating_sub(1)),
         eviction_policy: matches!(checks::eviction(&facts), Ok((Some(_), _))).then(|| field("maxmemory_policy")),
         imitation: Imitation::of(&facts),
+        has_io_threads: field("io_threads_active") == "1",
     }
 }
 

@@ -2,8 +2,7 @@
 
 use super::listing::Replication;
 use super::machine::{BatchFailure, BatchStep, ReplicaEvent, ReplicaNotice, ReplicaState};
-use super::wait::{PRIMARY_CHANGED, WaitError, Written};
-use crate::backend::redis::cluster_view::ClusterView;
+use super::wait::{PRIMARY_CHANGED, WaitError, Written, WrittenConnection};
 use crate::backend::redis::info::server_time;
 use crate::backend::timeout::within;
 use crate::error::backend::BackendError;
@@ -78,7 +77,7 @@ impl Replication {
             let Some(waiters) = self.queue.locked().next_batch() else { return };
             let mut written = None;
             let result = self.confirm_batch(&waiters, &mut written).await;
-            written.into_iter().for_each(|connection| connection.return_to_pool());
+            written.into_iter().for_each(WrittenConnection::return_to_pool);
             waiters.into_iter().for_each(|waiter| drop(waiter.send(result.clone())));
         }
     }
@@ -89,8 +88,8 @@ impl Replication {
         loop {
             let reply;
             let event = match step {
-                Some(BatchStep::Wait(count)) => {
-                    let result = self.wait(written, count).await;
+                Some(BatchStep::Wait(order)) => {
+                    let result = self.wait(written, &order).await;
                     ReplicaEvent::Waited(result.map_err(|WaitError { failure, error }| {
                         wait_error = error;
                         failure
@@ -129,6 +128,16 @@ impl Replication {
                 ReplicaNotice::TooSlow => {
                     events::warn!(server = %server, "a replica is too slow to wait for: a failover to it may lose locks and updates");
                 }
+                ReplicaNotice::Unpromotable { given_up } => {
+                    events::info!(server = %server, given_up, "confirmations are slow: continuing without the replicas that cannot be promoted");
+                }
+                ReplicaNotice::StaysSlow => {
+                    events::warn!(
+                        server = %server,
+                        "the primary is busy or a replica is far away, which slows each grant and update: to skip a distant replica, \
+                         set its replica-priority to 0 and allow SENTINEL REPLICAS, or set its cluster-replica-no-failover"
+                    );
+                }
                 ReplicaNotice::GivenUp { missing } => {
                     events::warn!(server = %server, missing, "a replica is not responding: continuing without it");
                 }
@@ -151,8 +160,7 @@ impl Replication {
         if !self.ask(ReplicaState::is_cluster) {
             return true;
         }
-        let server = self.server();
-        let view = ClusterView::read(&self.connection, &self.route.risks, &server);
+        let view = self.cluster_view();
         match within(self.timeouts.request(), async { tokio::try_join!(view, server_time(&self.connection)) }).await {
             Ok((view, now)) => view.has_majority(now.saturating_sub(silence.unwrap_or(now))),
             Err(error) => error.permanent,
@@ -172,8 +180,9 @@ impl Replication {
         let mut count = self.ask(ReplicaState::established);
         while count < most {
             let mut written = None;
-            let confirmation = self.wait(&mut written, count + 1).await?;
-            written.into_iter().for_each(|connection| connection.return_to_pool());
+            let order = self.ask(|state| state.trial_order(count + 1));
+            let confirmation = self.wait(&mut written, &order).await?;
+            written.into_iter().for_each(WrittenConnection::return_to_pool);
             if !confirmation.is_prompt || confirmation.replicas <= count {
                 break;
             }

@@ -2,15 +2,19 @@
 
 use super::batch::BatchResult;
 use super::listing::Replication;
-use super::machine::{MAX_SILENCE, ReplicaEvent, ReplicaState};
+use super::machine::{MAX_SILENCE, PROMPT, ReplicaEvent, ReplicaState};
 use crate::backend::request::Urgency;
 use crate::error::backend::BackendError;
+use futures_util::future::OptionFuture;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// With a fixed `confirm_replicas`, the fraction of a request's timeout that the replicas may use.
+/// With a fixed `confirm_replicas` or `server_timeout`, the fraction of a request's timeout that the replicas may use.
 const FIXED_FRACTION: f64 = 0.8;
+/// A call fails this long before its caller's wait ends, so that the caller reports this cause instead of a missing answer.
+const ERROR_MARGIN: Duration = Duration::from_millis(2);
 
 impl Replication {
     /// Call this before a write is sent. If the list of replicas is old, it is read in the same round trip.
@@ -35,7 +39,8 @@ impl Replication {
     /// Waits while a confirmation is overdue, so that no update on `key` is applied and then reported as failed.
     pub(crate) async fn admit(self: &Arc<Self>, key: &str) -> Result<(), BackendError> {
         self.until_listed().await;
-        if !self.may_refuse() {
+        // An update that will go on without the replica must not spend its timeout twice.
+        if !self.may_refuse() || (self.timeouts.is_fixed() && self.ask(ReplicaState::may_go_on_alone)) {
             return Ok(());
         }
         let result = self.wait_for_batch(key, Urgency::default()).await;
@@ -106,22 +111,38 @@ impl Replication {
         Err(BackendError::not_sent(format!("only {confirmed} of {required} replicas have it{advice}")))
     }
 
-    /// A caller that cannot wait until a missing replica is given up goes on as soon as that is safe.
+    /// A caller that cannot wait until a missing replica is given up goes on as soon as that is safe, or fails with the replica's name.
     async fn await_leniently(&self, mut outcome: BatchResult, urgency: Urgency) -> Result<(), BackendError> {
-        let now = Instant::now();
-        let patience = urgency.max_delay(MAX_SILENCE, now);
-        if let Some(result) = self.route.process.timeout_at(now + patience, &mut outcome).await {
+        let began = Instant::now();
+        let patience = urgency.max_delay(MAX_SILENCE, began);
+        let hurries_at = (patience < MAX_SILENCE).then_some(began + patience);
+        let times_out_at = self.timeouts.is_fixed().then(|| began + self.timeouts.request().mul_f64(FIXED_FRACTION));
+        let first = times_out_at.into_iter().fold(began + patience, Instant::min);
+        if let Some(result) = self.route.process.timeout_at(first, &mut outcome).await {
             return result.unwrap_or_else(closed);
         }
+        // A claim may outlast the caller's wait, so a replica that is not overdue gets its usual time.
+        let earliest_failure = if self.ask(ReplicaState::is_overdue) { began } else { began + PROMPT };
+        let wait_ends_at = urgency.deadline.filter(|_| !urgency.is_renewal);
+        let fails_at = wait_ends_at.map(|end| earliest_failure.max(end - ERROR_MARGIN));
         loop {
-            let changed = self.changed.notified();
-            if patience < MAX_SILENCE && self.ask(|state| state.may_go_on(urgency, Instant::now())) {
+            let (changed, now) = (self.changed.notified(), Instant::now().max(first));
+            let has_come = |time: Option<Instant>| time.is_some_and(|time| now >= time);
+            if (has_come(hurries_at) && self.ask(|state| state.may_go_on(urgency, now)))
+                || (has_come(times_out_at) && self.ask(ReplicaState::may_go_on_alone))
+            {
                 return Ok(());
             }
+            if has_come(fails_at) {
+                let missing = self.ask(ReplicaState::describe_missing);
+                return Err(BackendError::not_sent(format!("{missing} did not confirm it before the wait ended")));
+            }
+            let next = [hurries_at, times_out_at, fails_at].into_iter().flatten().filter(|time| *time > now).min();
             tokio::select! {
                 biased;
                 result = &mut outcome => return result.unwrap_or_else(closed),
                 () = changed => {}
+                Some(()) = OptionFuture::from(next.map(sleep_until)) => {}
             }
         }
     }

@@ -3,8 +3,9 @@
 use super::batch::BatchQueue;
 use super::machine::{LIST_LIFETIME, Listing, ReplicaActions, ReplicaEvent, ReplicaState};
 use super::wait::WaitConnections;
+use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::info::{self, Info, RunId};
+use crate::backend::redis::info::{self, Info};
 use crate::backend::timeout::within;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::AdaptiveTimeout;
@@ -75,6 +76,9 @@ impl Replication {
         if actions.connect {
             self.connect_early();
         }
+        if actions.check_promotion {
+            self.route.process.spawn(self.clone().check_promotion());
+        }
         if let Some(most) = actions.trial {
             self.route.process.spawn(self.clone().run_trial(most));
         }
@@ -84,9 +88,7 @@ impl Replication {
     /// Takes the first list of replicas from the server's identification, unless that has failed.
     pub(crate) fn start(self: &Arc<Self>, info: Option<&Info>) {
         let now = Instant::now();
-        if let Some(info) = info.filter(|info| !info.run_id.is_empty()) {
-            self.wait_connections.expect_server(RunId::of(info));
-        }
+        info.into_iter().for_each(|info| self.wait_connections.expect_server(info));
         let identified = info.map(|info| ReplicaEvent::Identified(self.listing_of(info, None, now)));
         self.handle(identified.unwrap_or(ReplicaEvent::Listed(None)), now);
         self.changed.notify_waiters();
@@ -110,7 +112,8 @@ impl Replication {
     pub(super) async fn list(&self) -> Result<ListReply, BackendError> {
         let (asked, connection) = (Instant::now(), &self.connection);
         let syncs = OptionFuture::from(self.has_sentinels().then(|| info::replica_syncs(connection)));
-        let read = async { tokio::try_join!(info::fetch_replication(connection), syncs.map(Ok)) };
+        let replicas = info::fetch_replication(connection, self.ask(ReplicaState::is_syncing));
+        let read = async { tokio::try_join!(replicas, syncs.map(Ok)) };
         let (info, syncs) = match within(self.timeouts.request(), read).await {
             Err(error) if error.permanent => Default::default(),
             answers => answers?,
@@ -125,6 +128,19 @@ impl Replication {
     fn listing_of<'a>(&self, info: &'a Info, syncs: Option<u64>, asked: Instant) -> Listing<'a> {
         let shows_failover = self.route.sentinels.show_failover();
         Listing { info, asked, syncs, known: self.known_replicas(), shows_failover }
+    }
+
+    /// Asks the sentinels or the cluster which replicas they never promote. Without an answer, any may be promoted.
+    async fn check_promotion(self: Arc<Self>) {
+        let unpromotable = match self.has_sentinels() {
+            true => self.route.sentinels.unpromotable_replicas().await,
+            false => self.cluster_view().await.map(|view| view.unpromotable_replicas()).unwrap_or_default(),
+        };
+        self.handle(ReplicaEvent::PromotionChecked(&unpromotable), Instant::now());
+    }
+
+    pub(super) async fn cluster_view(&self) -> Result<ClusterView, BackendError> {
+        within(self.timeouts.request(), ClusterView::read(&self.connection, &self.route.risks, &self.server())).await
     }
 
     /// How many replicas the sentinels know.

@@ -1,7 +1,7 @@
 //! Connects to the primary that the sentinels report, and polls them to notice a failover.
 
 use super::deadlines::{Deadlines, MAJORITY_TIMEOUT};
-use super::roster::KnownSentinels;
+use super::roster::{KnownSentinels, Signals};
 use super::session::{Report, SentinelSession};
 use super::tally;
 use crate::backend::redis::connection::primary::{Destination, ServerId};
@@ -13,8 +13,9 @@ use crate::runtime::{events, sync::Locked};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -162,13 +163,27 @@ impl Sentinels {
     /// Asks the sentinels now, because a failover may have begun since their last answers. See [`KnownSentinels::vouches_for`]. Without a
     /// `silence`, it is enough that they are in touch with the primary as usual.
     pub(crate) async fn vouch_for(&self, primary: &Location, silence: Option<Duration>) -> bool {
+        let (asked, silence) = (self.ask_now().await, silence.unwrap_or(USUAL_SILENCE));
+        self.roster.locked().vouches_for(primary, asked, silence)
+    }
+
+    /// See [`KnownSentinels::unpromotable_replicas`].
+    pub(crate) async fn unpromotable_replicas(&self) -> BTreeSet<String> {
+        let was_listing = self.roster.locked().signals.lists_replicas.swap(true, Ordering::Relaxed);
+        if !was_listing {
+            self.ask_now().await;
+        }
+        self.roster.locked().unpromotable_replicas()
+    }
+
+    /// Queries the sentinels that answer, and waits for them briefly. Returns when they were asked.
+    async fn ask_now(&self) -> Instant {
         let (signals, asked) = (self.roster.locked().signals.clone(), Instant::now());
-        let silence = silence.unwrap_or(USUAL_SILENCE);
         signals.ask.notify_waiters();
         loop {
             let answered = signals.answered.notified();
             if !self.roster.locked().owes_answer(asked) || timeout_at(asked + VOUCH_TIMEOUT, answered).await.is_err() {
-                return self.roster.locked().vouches_for(primary, asked, silence);
+                return asked;
             }
         }
     }
@@ -218,13 +233,22 @@ struct Watch {
     /// The sentinels that have a query in `queries`.
     polled: Vec<Arc<Connector>>,
     queries: FuturesUnordered<Query>,
+    signals: Arc<Signals>,
     /// The primary, if the latest answers settle it.
     decision: Option<Location>,
 }
 
 impl Watch {
     fn new(name: &str, roster: Arc<Mutex<KnownSentinels>>) -> Watch {
-        Watch { name: name.to_owned(), roster, polled: Vec::new(), queries: FuturesUnordered::new(), decision: None }
+        let signals = roster.locked().signals.clone();
+        Watch {
+            name: name.to_owned(),
+            roster,
+            signals,
+            polled: Vec::new(),
+            queries: FuturesUnordered::new(),
+            decision: None,
+        }
     }
 
     /// Waits until the sentinels agree on a primary, or all have answered or timed out.
@@ -301,10 +325,12 @@ impl Watch {
 
     /// Queries the sentinel after `pause`, which returns whether its peers must be listed too.
     fn schedule(&self, mut session: SentinelSession, pause: impl Future<Output = bool> + Send + 'static) {
+        let signals = self.signals.clone();
         self.queries.push(Box::pin(async move {
             if pause.await {
                 session.forget_peers();
             }
+            session.lists_replicas = signals.lists_replicas.load(Ordering::Relaxed);
             let (began, answer) = (Instant::now(), session.query().await);
             (session, answer, began.elapsed())
         }));

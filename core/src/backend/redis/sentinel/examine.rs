@@ -107,6 +107,7 @@ mod tests {
                     id: name,
                     peer_count,
                     peers: None,
+                    unpromotable: BTreeSet::new(),
                 }),
             )
         };

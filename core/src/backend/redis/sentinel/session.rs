@@ -8,6 +8,7 @@ use crate::runtime::executor::Task;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
+use std::collections::BTreeSet;
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -34,6 +35,8 @@ pub(super) struct Report {
     pub peer_count: Option<usize>,
     /// The other sentinels that watch the primary, if they were listed this time.
     pub peers: Option<Vec<AnnouncedSentinel>>,
+    /// The addresses of the replicas that it never promotes, if it was asked for them and may list them.
+    pub unpromotable: BTreeSet<String>,
 }
 
 /// A sentinel's contact with the primary that it names, or with a peer. The default is that of a sentinel which does not report it.
@@ -60,6 +63,8 @@ pub(super) struct SentinelSession {
     pub connector: Arc<Connector>,
     /// The primary's name.
     name: String,
+    /// Whether each query also lists the replicas.
+    pub lists_replicas: bool,
     open: Option<OpenConnection>,
 }
 
@@ -76,7 +81,7 @@ struct OpenConnection {
 
 impl SentinelSession {
     pub(super) fn new(connector: Arc<Connector>, name: &str) -> SentinelSession {
-        SentinelSession { connector, name: name.to_owned(), open: None }
+        SentinelSession { connector, name: name.to_owned(), lists_replicas: false, open: None }
     }
 
     /// Makes the next query list the peers.
@@ -136,7 +141,12 @@ impl SentinelSession {
         if open.listed.is_none() {
             commands.cmd("SENTINEL").arg("MYID");
         }
+        if self.lists_replicas {
+            commands.cmd("SENTINEL").arg("REPLICAS").arg(&self.name);
+        }
         let mut replies = open.send(&commands).await?.into_iter();
+        let unpromotable =
+            self.lists_replicas.then(|| replies.next_back()).flatten().map(unpromotable).unwrap_or_default();
         let location = self.read_address(replies.next().unwrap_or(Value::Nil))?;
         let details = if open.denies_details { None } else { replies.next() }.unwrap_or(Value::Nil);
         open.denies_details |= matches!(&details, Value::ServerError(error) if error.code() == "NOPERM");
@@ -162,7 +172,17 @@ impl SentinelSession {
         let down_after =
             field(&details, "down-after-milliseconds").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
         let contact = if named_for.is_some() { Contact::of(&details) } else { Contact::default() };
-        Ok(Report { primary, named_for, replicas, down_after, contact, id: open.id.clone(), peer_count, peers })
+        Ok(Report {
+            primary,
+            named_for,
+            replicas,
+            down_after,
+            contact,
+            id: open.id.clone(),
+            peer_count,
+            peers,
+            unpromotable,
+        })
     }
 
     /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.
@@ -254,6 +274,13 @@ pub(crate) fn detect_sentinel(
 
 pub(crate) fn not_a_data_server() -> BackendError {
     BackendError::refused("the server is a sentinel: write redis+sentinel://…/NAME")
+}
+
+/// Returns the addresses of the replicas with `replica-priority 0` in a reply to SENTINEL REPLICAS.
+fn unpromotable(reply: Value) -> BTreeSet<String> {
+    let Value::Array(replicas) = reply else { return BTreeSet::new() };
+    let barred = replicas.iter().filter(|replica| field(replica, "slave-priority").as_deref() == Some("0"));
+    barred.filter_map(|replica| Some(format!("{}:{}", field(replica, "ip")?, field(replica, "port")?))).collect()
 }
 
 /// Returns a field of a flat list of names and values.

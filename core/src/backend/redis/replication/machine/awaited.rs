@@ -1,20 +1,25 @@
 //! Decides how many replicas a write waits for, and when one is given up.
 
-use crate::backend::redis::replica_list::{MAX_LAG_S, ReplicaList};
+use super::events::{ReplicaNotice, WaitOrder};
+use super::given_up::GivenUpReplicas;
+use super::pace::ConfirmationPace;
+use crate::backend::redis::replica_list::{MAX_LAG_S, Replica, ReplicaList};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A prompt replica confirms within this time. It is also the timeout of one WAIT.
+/// A prompt replica confirms within this time. It is also the usual timeout of one WAIT.
 pub(crate) const PROMPT: Duration = Duration::from_millis(50);
 /// How long a replica must be silent before it is given up.
 pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(2);
-/// A replica that is not prompt this many times in a row is too far away to wait for.
-const MAX_SLOW_BATCHES: u32 = 5;
 /// How old the list of replicas may be at a write.
 pub(crate) const LIST_LIFETIME: Duration = Duration::from_secs(1);
 /// The same if a replica is not awaited, so that only the list shows its promotion.
 const UNAWAITED_LIST_LIFETIME: Duration = Duration::from_millis(100);
+/// For this long after a replica was given up under Sentinel, each write reads the list until it is back. After a restart, its snapshot
+/// can begin at any moment, and it can be promoted before it has the later writes.
+const RETURN_WATCH: Duration = Duration::from_secs(300);
 /// The pause between two tries of a replica that is not awaited. It grows while WAIT fails.
 const TRIAL_INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
@@ -34,7 +39,9 @@ pub(super) struct AwaitedReplicas {
     addresses: BTreeSet<String>,
     /// Since when a confirmation is overdue.
     overdue_since: Option<Instant>,
-    slow_batches: u32,
+    given_up: GivenUpReplicas,
+    last_given_up: Option<Instant>,
+    pace: ConfirmationPace,
     /// WAIT has failed, and no trial has shown since that it works.
     cannot_wait: bool,
     next_trial: Option<Instant>,
@@ -52,7 +59,9 @@ impl AwaitedReplicas {
             listed_at: None,
             addresses: BTreeSet::new(),
             overdue_since: None,
-            slow_batches: 0,
+            given_up: GivenUpReplicas::default(),
+            last_given_up: None,
+            pace: ConfirmationPace::default(),
             cannot_wait: false,
             next_trial: None,
             trial_interval: Duration::ZERO,
@@ -61,21 +70,37 @@ impl AwaitedReplicas {
 
     /// Records the primary's replicas. `known` is how many it should have according to the sentinels.
     pub(super) fn record_list(&mut self, list: ReplicaList, known: usize, now: Instant) {
-        if !self.is_fixed {
-            if self.has_list() {
-                self.established = self.established();
-            } else {
-                self.expected = list.online.len();
-            }
-            // A replica that has just returned is awaited before its trial, because a rolling restart promotes it next.
-            let joined = list.ready().filter(|replica| self.list.ready().all(|it| it.address != replica.address));
-            if !self.cannot_wait {
-                self.awaited += joined.count().min(list.ready().count().saturating_sub(self.awaited));
-            }
-            self.expected = self.expected.max(list.reporting().count()).max(known);
-            self.addresses.extend(list.online.iter().map(|replica| replica.address.clone()));
+        let had_list = self.listed_at.replace(now).is_some();
+        let old = std::mem::replace(&mut self.list, list);
+        self.addresses.extend(self.list.online.iter().map(|replica| replica.address.clone()));
+        if self.is_fixed {
+            return;
         }
-        (self.list, self.listed_at) = (list, Some(now));
+        if had_list {
+            self.established = self.established();
+        } else {
+            (self.expected, self.established) = (self.list.online.len(), self.list.ready().count());
+        }
+        // A replica that has just returned is awaited before its trial, because a rolling restart promotes it next.
+        let arrivals = self.given_up.count_arrivals(&old, &self.list, now);
+        if !self.cannot_wait {
+            self.awaited += arrivals.min(self.candidates().count().saturating_sub(self.awaited));
+        }
+        self.expected = self.expected.max(self.reporting()).max(known);
+    }
+
+    /// The replicas whose confirmation counts.
+    fn candidates(&self) -> impl Iterator<Item = &Replica> {
+        self.list.reporting().filter(|replica| !self.given_up.has(replica))
+    }
+
+    /// The addresses of the listed replicas whose confirmation does not count.
+    pub(super) fn ignored(&self) -> &BTreeSet<String> {
+        self.given_up.addresses()
+    }
+
+    pub(super) fn list(&self) -> &ReplicaList {
+        &self.list
     }
 
     pub(super) fn awaited(&self) -> usize {
@@ -116,8 +141,13 @@ impl AwaitedReplicas {
 
     /// `known` is how many replicas the sentinels know.
     pub(super) fn needs_list(&self, known: usize, now: Instant) -> bool {
-        let lifetime = if self.expected.max(known) > self.awaited { UNAWAITED_LIST_LIFETIME } else { LIST_LIFETIME };
-        !self.is_fixed && self.listed_at.is_none_or(|at| now >= at + lifetime)
+        let is_watching = || self.last_given_up.is_some_and(|at| now < at + RETURN_WATCH);
+        let lifetime = match self.expected.max(known) > self.awaited && !self.is_fixed {
+            true if known > self.list.ready().count() && is_watching() => Duration::ZERO,
+            true => UNAWAITED_LIST_LIFETIME,
+            false => LIST_LIFETIME,
+        };
+        self.listed_at.is_none_or(|at| now >= at + lifetime)
     }
 
     fn lacks_reports(&self) -> bool {
@@ -130,12 +160,27 @@ impl AwaitedReplicas {
 
     /// Whether a write needs more than the primary's reply.
     pub(super) fn needs_batch(&self) -> bool {
-        self.awaited > 0 || self.is_overdue()
+        self.awaited > 0 || self.is_overdue() || self.awaits_snapshot()
     }
 
-    /// How many replicas to send WAIT for, or `None` if it could only time out.
-    pub(super) fn replicas_to_wait_for(&self) -> Option<usize> {
-        (self.awaited > 0 && (self.is_fixed || self.list.online.len() >= self.expected)).then_some(self.awaited)
+    /// Whether only a list that is read after a write can show that a new replica's snapshot will have it.
+    pub(super) fn awaits_snapshot(&self) -> bool {
+        self.list.awaits_snapshot && !self.is_fixed
+    }
+
+    /// The WAIT for a batch, or `None` if it could only time out.
+    pub(super) fn batch_order(&self) -> Option<WaitOrder> {
+        let timeout = if self.is_overdue() { PROMPT } else { self.pace.wait_timeout() };
+        let can_succeed = self.is_fixed || self.list.online.len() >= self.expected;
+        (self.awaited > 0 && can_succeed).then(|| WaitOrder { timeout, ..self.prompt_order(self.awaited) })
+    }
+
+    /// A WAIT that this many replicas must answer promptly.
+    pub(super) fn prompt_order(&self, replicas: usize) -> WaitOrder {
+        let counted = self.list.online.iter().filter(|replica| !self.given_up.has(replica)).count();
+        // Some servers list their replicas as if they were tools, so that `confirm_replicas` has only WAIT to go by.
+        let has_other_followers = self.list.connected > counted && !self.addresses.is_empty();
+        WaitOrder { replicas, timeout: PROMPT, ignored: has_other_followers.then(|| self.ignored().clone()) }
     }
 
     /// Whether a batch that this many replicas have confirmed is complete.
@@ -143,18 +188,51 @@ impl AwaitedReplicas {
         confirmed >= self.awaited && (confirmed >= self.expected || !self.lacks_reports())
     }
 
-    /// Records a complete batch. Returns whether that has given up a slow replica.
-    pub(super) fn record_success(&mut self, was_prompt: bool) -> bool {
+    /// Records a batch that the replicas have confirmed promptly.
+    pub(super) fn record_prompt_batch(&mut self) {
+        (self.overdue_since, self.established) = (None, self.awaited);
+        self.pace.reset();
+    }
+
+    /// Records any other confirmed batch. With witnesses, a failover may promote a slow replica, so it stays unless that is ruled out.
+    pub(super) fn record_slow_batch(&mut self, took: Duration, has_witnesses: bool) -> Option<ReplicaNotice> {
         self.overdue_since = None;
-        if was_prompt {
-            self.established = self.awaited;
+        if self.is_fixed || self.awaited == 0 || !self.pace.record_slow(took) {
+            return None;
         }
-        self.slow_batches = if was_prompt || self.is_fixed || self.awaited == 0 { 0 } else { self.slow_batches + 1 };
-        let gives_up = self.slow_batches >= MAX_SLOW_BATCHES;
-        if gives_up {
-            (self.awaited, self.slow_batches) = (self.awaited - 1, 0);
+        if has_witnesses {
+            return self
+                .give_up_unpromotable()
+                .or_else(|| self.pace.start_warning().then_some(ReplicaNotice::StaysSlow));
         }
-        gives_up
+        self.awaited -= 1;
+        self.pace.reset();
+        Some(ReplicaNotice::TooSlow)
+    }
+
+    fn give_up_unpromotable(&mut self) -> Option<ReplicaNotice> {
+        let before = self.ignored().clone();
+        for replica in &self.list.online {
+            if self.given_up.is_unpromotable(replica) {
+                self.given_up.add(&replica.address, &self.list);
+            }
+        }
+        let given_up: Vec<_> = self.ignored().difference(&before).cloned().collect();
+        if given_up.is_empty() {
+            return None;
+        }
+        self.awaited = self.awaited.min(self.candidates().count());
+        self.pace.reset();
+        Some(ReplicaNotice::Unpromotable { given_up: given_up.join(", ") })
+    }
+
+    /// Returns whether to find out now which replicas cannot be promoted.
+    pub(super) fn start_promotion_check(&mut self, now: Instant) -> bool {
+        self.pace.start_check(self.given_up.relies_on_promotion_check(), now)
+    }
+
+    pub(super) fn set_unpromotable(&mut self, addresses: &BTreeSet<String>) {
+        self.given_up.set_unpromotable(addresses);
     }
 
     /// For how long the primary may have been cut off, or `None` if the missing replicas have closed their connections. Whoever has heard
@@ -172,10 +250,19 @@ impl AwaitedReplicas {
 
     /// Goes on without the replicas that have stopped reporting, or else without all but the `confirmed` ones. Returns whether fewer are
     /// awaited now.
-    pub(super) fn give_up(&mut self, confirmed: usize) -> bool {
-        let (before, reporting) = (self.awaited, self.list.reporting().count());
-        self.awaited = before.min(if self.lacks_reports() { reporting } else { confirmed });
-        (self.expected, self.overdue_since, self.slow_batches) = (reporting, None, 0);
+    pub(super) fn give_up(&mut self, confirmed: usize, now: Instant) -> bool {
+        let mut kept: Vec<_> = self.candidates().cloned().collect();
+        if !self.lacks_reports() {
+            kept.sort_by_key(|replica| Reverse(replica.offset));
+            kept.truncate(confirmed);
+        }
+        for replica in self.list.online.iter().filter(|replica| !kept.contains(replica)) {
+            self.given_up.add(&replica.address, &self.list);
+        }
+        let before = self.awaited;
+        self.awaited = before.min(kept.len());
+        (self.expected, self.overdue_since, self.last_given_up) = (self.reporting(), None, Some(now));
+        self.pace.reset();
         self.addresses = self.list.reporting().map(|replica| replica.address.clone()).collect();
         self.awaited < before
     }
@@ -183,34 +270,40 @@ impl AwaitedReplicas {
     /// Relies on the replicas' reports alone, because WAIT does not work.
     pub(super) fn stop_waiting(&mut self, now: Instant) {
         (self.awaited, self.cannot_wait) = (0, true);
-        self.end_trial(None, now);
+        self.end_trial(None, false, now);
     }
 
     /// Returns how many replicas to try a WAIT for in the background, if one reports that is not established.
     pub(super) fn start_trial(&mut self, now: Instant) -> Option<usize> {
-        let is_due = self.next_trial.is_none_or(|at| now >= at) && self.reporting() > self.established();
+        let is_due = self.next_trial.is_none_or(|at| now >= at) && self.candidates().count() > self.established();
         (is_due && !self.is_fixed).then(|| {
             self.next_trial = Some(now + TRIAL_INTERVAL.1);
-            self.list.reporting().count()
+            self.candidates().count()
         })
     }
 
     /// Records how many replicas have confirmed a trial promptly, or `None` if WAIT has failed. Returns whether more are awaited now.
-    pub(super) fn end_trial(&mut self, confirmed: Option<usize>, now: Instant) -> bool {
+    pub(super) fn end_trial(&mut self, confirmed: Option<usize>, has_witnesses: bool, now: Instant) -> bool {
+        let (before, candidates) = (self.awaited, self.candidates().count());
         if confirmed.is_some() {
+            // WAIT works again, also for the slow replicas that a failover may promote.
+            if self.cannot_wait && has_witnesses {
+                (self.established, self.awaited) = (self.established(), before.max(candidates));
+            }
             self.cannot_wait = false;
             self.trial_interval = Duration::ZERO;
         }
         self.trial_interval = (2 * self.trial_interval).clamp(TRIAL_INTERVAL.0, TRIAL_INTERVAL.1);
         self.next_trial = Some(now + self.trial_interval);
-        let (before, confirmed) = (self.awaited, confirmed.unwrap_or_default().min(self.expected));
-        (self.awaited, self.established) = (before.max(confirmed), self.established().max(confirmed));
+        let confirmed = confirmed.unwrap_or_default().min(candidates);
+        (self.awaited, self.established) = (self.awaited.max(confirmed), self.established().max(confirmed));
         self.awaited > before
     }
 
     /// Names the expected replicas that have not acknowledged `offset`.
     pub(super) fn describe_missing(&self, offset: u64) -> String {
-        let is_missing = |address: &&String| self.list.reached(offset).all(|replica| replica.address != **address);
+        let has_confirmed = |address: &String| self.list.reached(offset).any(|replica| replica.address == *address);
+        let is_missing = |address: &&String| !has_confirmed(address) && !self.ignored().contains(*address);
         let missing: Vec<_> = self.addresses.iter().filter(is_missing).map(String::as_str).collect();
         if missing.is_empty() { "a replica".to_owned() } else { format!("replica {}", missing.join(", ")) }
     }
@@ -220,6 +313,8 @@ impl AwaitedReplicas {
 impl AwaitedReplicas {
     pub(super) fn forget_timers(&mut self, start: Instant) {
         self.listed_at = self.listed_at.and(Some(start));
-        (self.next_trial, self.trial_interval) = (None, Duration::ZERO);
+        (self.next_trial, self.trial_interval, self.last_given_up) = (None, Duration::ZERO, None);
+        self.pace.forget_timers();
+        self.given_up.forget_timers();
     }
 }

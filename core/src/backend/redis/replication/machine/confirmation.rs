@@ -1,6 +1,6 @@
 //! The steps of a batch, from its first WAIT until it is confirmed or fails.
 
-use super::awaited::MAX_SILENCE;
+use super::awaited::{MAX_SILENCE, PROMPT};
 use super::events::{BatchFailure, BatchStep, Confirmation, Listing, ReplicaEvent, ReplicaNotice, WaitFailure};
 use super::state::ReplicaState;
 use crate::backend::redis::info::Info;
@@ -15,6 +15,10 @@ const MIN_BATCH_TIME: Duration = Duration::from_millis(500);
 const STEP_INTERVAL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(200));
 /// WAIT counts as unsupported after this many failures in one batch.
 const MAX_FAILURES: u32 = 2;
+/// A primary whose own round trip is longer than this is busy or far away.
+const SLOW_ROUND_TRIP: Duration = Duration::from_millis(10);
+/// A busy primary needs this many of its own round trips to take a write, read its acknowledgement, and report that.
+const ROUND_TRIPS_TO_CONFIRM: u32 = 3;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Batch {
@@ -26,7 +30,11 @@ pub(super) struct Batch {
     /// Whether the sentinels or the cluster have vouched for the primary since the confirmation became overdue.
     pub is_vouched_for: bool,
     /// The primary's offset after the batch's writes, once it has been read.
-    offset: Option<u64>,
+    pub offset: Option<u64>,
+    /// When the batch's latest list was requested. This process may have been paused since.
+    pub listed_at: Instant,
+    /// The longest time that the primary itself has taken to answer.
+    round_trip: Duration,
     /// The primary's former replication ID before the batch's latest list.
     former_id: Option<String>,
     failures: u32,
@@ -45,6 +53,8 @@ impl Batch {
             confirmed: 0,
             is_vouched_for: false,
             offset: None,
+            listed_at: now,
+            round_trip: Duration::ZERO,
             former_id: None,
             failures: 0,
             last_failure: None,
@@ -90,8 +100,11 @@ impl BatchTurn<'_> {
         if self.batch.is_demoted {
             return self.examine();
         }
-        match self.state.replicas.replicas_to_wait_for() {
-            Some(count) => BatchStep::Wait(count),
+        if self.state.replicas.awaits_snapshot() && self.batch.offset.is_none() {
+            return self.list();
+        }
+        match self.state.replicas.batch_order() {
+            Some(order) => BatchStep::Wait(order),
             None => self.count(0).unwrap_or_else(|| self.examine()),
         }
     }
@@ -100,6 +113,7 @@ impl BatchTurn<'_> {
         let failure = match result {
             Ok(confirmation) => {
                 self.batch.is_slow |= !confirmation.is_prompt;
+                self.batch.round_trip = self.batch.round_trip.max(confirmation.round_trip);
                 return self.count(confirmation.replicas).unwrap_or_else(|| self.examine());
             }
             Err(failure) => failure,
@@ -120,8 +134,13 @@ impl BatchTurn<'_> {
         if !self.state.replicas.is_satisfied(self.batch.confirmed) {
             return None;
         }
-        if self.state.replicas.record_success(!self.batch.is_slow) {
-            self.notices.push(ReplicaNotice::TooSlow);
+        let (took, has_witnesses) = (self.now - self.batch.started, self.state.has_witnesses());
+        let round_trip = self.batch.round_trip;
+        let is_primary_slow = round_trip > SLOW_ROUND_TRIP && took <= PROMPT + ROUND_TRIPS_TO_CONFIRM * round_trip;
+        if !self.batch.is_slow || (is_primary_slow && !has_witnesses) {
+            self.state.replicas.record_prompt_batch();
+        } else {
+            self.notices.extend(self.state.replicas.record_slow_batch(took, has_witnesses));
         }
         Some(BatchStep::End(Ok(())))
     }
@@ -129,6 +148,10 @@ impl BatchTurn<'_> {
     /// Asks why WAIT has not confirmed the batch.
     fn examine(&mut self) -> BatchStep {
         self.state.replicas.mark_overdue(self.batch.started);
+        self.list()
+    }
+
+    fn list(&mut self) -> BatchStep {
         self.batch.former_id.clone_from(&self.state.lineage.former_id);
         BatchStep::List
     }
@@ -136,8 +159,11 @@ impl BatchTurn<'_> {
     fn on_list(&mut self, listing: Listing<'_>) -> BatchStep {
         let info = listing.info;
         self.state.record(listing);
+        self.batch.listed_at = listing.asked;
+        self.batch.round_trip = self.batch.round_trip.max(self.now - listing.asked);
         if info.role == "slave" {
             self.batch.is_demoted = true;
+            self.state.replicas.mark_overdue(self.batch.started);
             return self.check_successor(info);
         }
         if self.batch.is_demoted || (!info.role.is_empty() && info.former_replication_id != self.batch.former_id) {
@@ -150,11 +176,13 @@ impl BatchTurn<'_> {
             self.notices.push(ReplicaNotice::CannotWait);
         }
         // The replicas also report their offsets by themselves, once a second.
-        if let Some(end) = self.count(info.replicas.reached(offset).count()) {
+        if let Some(end) = self.count(info.replicas.count_reached(offset, self.state.replicas.ignored())) {
             return end;
         }
         match failure {
             _ if self.state.replicas.is_fixed() => self.pause(),
+            // The list was read for a snapshot, before any WAIT.
+            None if self.state.replicas.overdue_since().is_none() => self.start_round(),
             Some(WaitFailure::OtherServer) => BatchStep::End(Err(BatchFailure::WaitFailed)),
             _ => BatchStep::Vouch { silence: self.state.replicas.silence(self.now) },
         }
@@ -175,12 +203,15 @@ impl BatchTurn<'_> {
     fn on_vouch(&mut self, is_vouched_for: bool) -> BatchStep {
         let missing = self.state.replicas.describe_missing(self.batch.offset.unwrap_or(u64::MAX));
         self.batch.is_vouched_for = is_vouched_for;
-        if is_vouched_for && self.state.replicas.may_give_up(self.now) {
+        if is_vouched_for && self.state.replicas.may_give_up(self.batch.listed_at) {
             self.batch.is_slow = false;
-            if self.state.replicas.give_up(self.batch.confirmed) {
+            if self.state.replicas.give_up(self.batch.confirmed, self.now) {
                 self.notices.push(ReplicaNotice::GivenUp { missing });
             }
-        } else if self.overdue_for() >= MAX_OVERDUE && self.now >= self.batch.started + MIN_BATCH_TIME {
+        } else if !is_vouched_for
+            && self.overdue_for() >= MAX_OVERDUE
+            && self.now >= self.batch.started + MIN_BATCH_TIME
+        {
             return BatchStep::End(Err(BatchFailure::NotResponding { missing }));
         }
         self.pause()

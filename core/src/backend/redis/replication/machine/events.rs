@@ -1,6 +1,7 @@
 //! What a client can learn about the replicas, and what it must do next.
 
 use crate::backend::redis::info::Info;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,6 +22,8 @@ pub(crate) enum ReplicaEvent<'a> {
     CallTimedOut,
     /// How many replicas have confirmed a trial promptly, or `None` if WAIT has failed.
     TrialEnded(Option<usize>),
+    /// The addresses of the replicas that are known not to be promoted in a failover.
+    PromotionChecked(&'a BTreeSet<String>),
 
     /// Calls wait for their writes to be confirmed, and no other batch is running.
     BatchStarted,
@@ -47,12 +50,24 @@ pub(crate) struct Listing<'a> {
     pub shows_failover: bool,
 }
 
+/// What a WAIT must find out.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct WaitOrder {
+    pub replicas: usize,
+    pub timeout: Duration,
+    /// Set if WAIT could count another follower in place of an awaited replica. Only the offsets of the replicas at other addresses than
+    /// these count then.
+    pub ignored: Option<BTreeSet<String>>,
+}
+
 /// The answer to one WAIT.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Confirmation {
     pub replicas: usize,
     /// Whether they have confirmed the write within [`PROMPT`](super::PROMPT), by the server's clock.
     pub is_prompt: bool,
+    /// How much of the request's time was not spent in WAIT.
+    pub round_trip: Duration,
 }
 
 /// Why WAIT has not worked.
@@ -74,6 +89,8 @@ pub(crate) struct ReplicaActions {
     pub connect: bool,
     /// Try WAIT for up to this many replicas in the background, and report [`ReplicaEvent::TrialEnded`].
     pub trial: Option<usize>,
+    /// Find out in the background which replicas cannot be promoted, and report [`ReplicaEvent::PromotionChecked`].
+    pub check_promotion: bool,
     /// The running batch's next step. Each event of a batch sets it, except [`ReplicaEvent::BatchAborted`].
     pub step: Option<BatchStep>,
     pub notices: Vec<ReplicaNotice>,
@@ -81,8 +98,7 @@ pub(crate) struct ReplicaActions {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum BatchStep {
-    /// Send WAIT for this many replicas.
-    Wait(usize),
+    Wait(WaitOrder),
     /// Read the replicas and their offsets.
     List,
     /// Ask whether most sentinels, or most primaries of the cluster, have heard from the primary within this time. Without a time, it is
@@ -112,8 +128,17 @@ pub(crate) enum BatchFailure {
 /// A change that is logged.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum ReplicaNotice {
+    /// A slow replica is given up, although it may be promoted.
     TooSlow,
-    GivenUp { missing: String },
+    /// Confirmations are slow, and these replicas need not give theirs.
+    Unpromotable {
+        given_up: String,
+    },
+    /// Confirmations are slow, and no replica can be given up.
+    StaysSlow,
+    GivenUp {
+        missing: String,
+    },
     CannotWait,
     AwaitsAnother,
 }

@@ -2,7 +2,8 @@
 //! time, and returns [`ReplicaActions`].
 //!
 //! This is the only place that decides which replicas a write waits for, when one is given up, and when a batch is confirmed or fails.
-//! `awaited` keeps the count of the replicas, and `confirmation` has the steps of a batch:
+//! `awaited` keeps the count of the replicas, `given_up` those that do not count, and `pace` how slow they are. `confirmation` has the
+//! steps of a batch:
 //!
 //! | Step | It ends the batch if | Otherwise the next step is |
 //! |---|---|---|
@@ -14,12 +15,14 @@
 mod awaited;
 mod confirmation;
 mod events;
+mod given_up;
+mod pace;
 mod state;
 #[cfg(test)]
 mod tests;
 
 pub(super) use awaited::{LIST_LIFETIME, MAX_SILENCE, PROMPT};
 pub(super) use events::{
-    BatchFailure, BatchStep, Confirmation, Listing, ReplicaActions, ReplicaEvent, ReplicaNotice, WaitFailure,
+    BatchFailure, BatchStep, Confirmation, Listing, ReplicaActions, ReplicaEvent, ReplicaNotice, WaitFailure, WaitOrder,
 };
 pub(super) use state::ReplicaState;

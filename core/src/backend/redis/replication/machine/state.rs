@@ -2,7 +2,7 @@
 
 use super::awaited::AwaitedReplicas;
 use super::confirmation::Batch;
-use super::events::{Listing, ReplicaActions, ReplicaEvent, ReplicaNotice};
+use super::events::{Listing, ReplicaActions, ReplicaEvent, ReplicaNotice, WaitOrder};
 use crate::backend::request::Urgency;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -76,15 +76,18 @@ impl ReplicaState {
             ReplicaEvent::Writing { known } => actions.list = self.start_listing(known, now),
             // The list stays current while the sentinels know a replica that is not awaited, so that it is awaited when it returns.
             ReplicaEvent::Idle { known } => {
-                actions.list = known > self.replicas.awaited() && self.start_listing(known, now);
+                let lacks_one = known > self.replicas.awaited() && !self.replicas.is_fixed();
+                actions.list = lacks_one && self.start_listing(known, now);
             }
             ReplicaEvent::WaitExpected { known } => {
                 actions.connect = !std::mem::replace(&mut self.expects_wait, true) && self.has_replicas(known);
             }
             ReplicaEvent::CallTimedOut => self.replicas.mark_overdue(now),
             ReplicaEvent::TrialEnded(confirmed) => {
-                actions.notices.extend(self.replicas.end_trial(confirmed, now).then_some(ReplicaNotice::AwaitsAnother));
+                let awaits_more = self.replicas.end_trial(confirmed, self.has_witnesses(), now);
+                actions.notices.extend(awaits_more.then_some(ReplicaNotice::AwaitsAnother));
             }
+            ReplicaEvent::PromotionChecked(unpromotable) => self.replicas.set_unpromotable(unpromotable),
             ReplicaEvent::BatchAborted => self.batch = None,
             ReplicaEvent::BatchStarted
             | ReplicaEvent::Waited(_)
@@ -92,7 +95,14 @@ impl ReplicaState {
             | ReplicaEvent::Vouched(_)
             | ReplicaEvent::Paused => actions.step = Some(self.advance_batch(event, now, &mut actions.notices)),
         }
+        if actions.step.is_some() || matches!(event, ReplicaEvent::Listed(_)) {
+            actions.check_promotion = self.has_witnesses() && self.replicas.start_promotion_check(now);
+        }
         actions
+    }
+
+    pub(super) fn has_witnesses(&self) -> bool {
+        self.witnesses != Witnesses::Nobody
     }
 
     fn has_replicas(&self, known: usize) -> bool {
@@ -145,8 +155,33 @@ impl ReplicaState {
         let is_tolerated = self.replicas.overdue_since().is_none_or(|since| now < since + SHORT_TTL_TOLERANCE);
         self.batch.as_ref().is_some_and(|batch| batch.is_vouched_for)
             || self.replicas.lacks_only_newcomers(self.confirmed())
-            || self.witnesses == Witnesses::Nobody
+            || !self.has_witnesses()
             || (is_short_renewal && is_tolerated)
+    }
+
+    /// Whether a call may go on when its `server_timeout` ends. With witnesses it may not, because that timeout is often shorter than
+    /// the time to a replica that they can promote.
+    pub(crate) fn may_go_on_alone(&self) -> bool {
+        !self.has_witnesses() && !self.replicas.is_fixed() && self.replicas.is_overdue()
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.replicas.is_overdue()
+    }
+
+    /// Names the replicas that are not known to have the running batch.
+    pub(crate) fn describe_missing(&self) -> String {
+        self.replicas.describe_missing(self.batch.as_ref().and_then(|batch| batch.offset).unwrap_or(u64::MAX))
+    }
+
+    /// Whether the next list must show if a snapshot has begun.
+    pub(crate) fn is_syncing(&self) -> bool {
+        self.replicas.list().is_syncing()
+    }
+
+    /// The WAIT that tries this many replicas.
+    pub(crate) fn trial_order(&self, replicas: usize) -> WaitOrder {
+        self.replicas.prompt_order(replicas)
     }
 
     /// How many replicas have confirmed the running batch.
