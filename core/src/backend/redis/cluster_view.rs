@@ -1,10 +1,11 @@
 //! What one cluster node knows about itself and the other primaries, from CLUSTER NODES.
 
 use super::errors::send_command;
-use super::info::into_string;
+use super::info::{has_flag, into_string};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk, Risks};
 use redis::aio::MultiplexedConnection;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const LACKS_NODES: Risk = Risk::new(
@@ -18,7 +19,7 @@ const LACKS_NODES: Risk = Risk::new(
 pub(super) struct ClusterView(String);
 
 /// The line of a primary that has slots.
-struct Primary<'a> {
+struct PrimaryLine<'a> {
     is_this_node: bool,
     /// When this node last had an answer from it, by this node's clock.
     heard_at: Duration,
@@ -40,14 +41,24 @@ impl ClusterView {
         Ok(ClusterView(into_string(reply?)))
     }
 
-    fn primaries(&self) -> impl Iterator<Item = Primary<'_>> {
+    fn primaries(&self) -> impl Iterator<Item = PrimaryLine<'_>> {
         self.0.lines().filter_map(|line| {
             let fields: Vec<_> = line.splitn(9, ' ').collect();
             let [_id, _address, flags, _primary, _ping, pong, _epoch, link, slots] = fields[..] else { return None };
             let heard_at = Duration::from_millis(pong.parse().ok()?);
-            let is_connected = link == "connected" && !flags.contains("fail");
-            Some(Primary { is_this_node: flags.contains("myself"), heard_at, is_connected, slots })
+            let is_connected = link == "connected" && !has_flag(flags, "fail") && !has_flag(flags, "fail?");
+            Some(PrimaryLine { is_this_node: has_flag(flags, "myself"), heard_at, is_connected, slots })
         })
+    }
+
+    /// The addresses of the replicas that the cluster never promotes by itself (`cluster-replica-no-failover`).
+    pub(super) fn unpromotable_replicas(&self) -> BTreeSet<String> {
+        let address_if_barred = |line: &str| {
+            let mut fields = line.split(' ').skip(1);
+            let (address, flags) = (fields.next()?.split('@').next()?, fields.next()?);
+            (has_flag(flags, "slave") && has_flag(flags, "nofailover")).then(|| address.to_owned())
+        };
+        self.0.lines().filter_map(address_if_barred).collect()
     }
 
     /// The highest slot that this node owns and is not migrating. Resharding moves the lowest slots first.
@@ -63,7 +74,8 @@ impl ClusterView {
 
     /// Whether this node is connected to most primaries, and has heard from them after `since`, by its own clock.
     pub(super) fn has_majority(&self, since: Duration) -> bool {
-        let is_heard = |primary: &Primary| primary.is_this_node || (primary.is_connected && primary.heard_at > since);
+        let is_heard =
+            |primary: &PrimaryLine| primary.is_this_node || (primary.is_connected && primary.heard_at > since);
         2 * self.primaries().filter(is_heard).count() > self.primaries().count()
     }
 }
@@ -89,6 +101,17 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(view(slots, "connected").own_slot(), expected, "{slots}");
+        }
+    }
+
+    #[test]
+    fn only_a_whole_flag_marks_a_primary_as_failed() {
+        for (flags, expected) in
+            [("master,nofailover", true), ("master,fail?", false), ("master,fail,nofailover", false)]
+        {
+            let ClusterView(nodes) = view(" 0-899", "connected");
+            let view = ClusterView(nodes.replace(" master ", &format!(" {flags} ")));
+            assert_eq!(view.has_majority(Duration::ZERO), expected, "{flags}");
         }
     }
 

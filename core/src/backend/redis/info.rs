@@ -40,6 +40,7 @@ pub(crate) struct Info {
     /// `maxmemory-policy`, if the server evicts keys when it is full.
     pub eviction_policy: Option<String>,
     pub imitation: Option<Imitation>,
+    pub has_io_threads: bool,
 }
 
 /// A hash of `run_id`, which identifies one start of one server.
@@ -95,9 +96,13 @@ pub(super) async fn confirm_cluster(mut info: Info, connection: &MultiplexedConn
     info
 }
 
-/// Reads the role and the replicas.
-pub(super) async fn fetch_replication(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
-    read_sections(connection, &["replication"]).await
+/// Reads the role and the replicas. While one `is_syncing`, this also finds out whether its snapshot has begun.
+pub(super) async fn fetch_replication(
+    connection: &MultiplexedConnection,
+    is_syncing: bool,
+) -> Result<Info, BackendError> {
+    // In the other order, a snapshot that ends between the two replies would seem not to have begun.
+    read_sections(connection, if is_syncing { &["persistence", "replication"] } else { &["replication"] }).await
 }
 
 /// Whether this reply to `INFO replication` comes from a primary.
@@ -167,6 +172,16 @@ pub(super) fn parse_time(reply: Value) -> Option<Duration> {
     Some(Duration::from_secs(parts.next()??).saturating_add(Duration::from_micros(parts.next()??)))
 }
 
+/// Whether a `maxmemory-policy` is known to spare a lock that its holder reads every second.
+pub(crate) fn is_safe_policy(policy: &str) -> bool {
+    policy == "noeviction" || policy.ends_with("-lru")
+}
+
+/// Whether a list of flags, such as `master,nofailover`, has this one.
+pub(super) fn has_flag(flags: &str, wanted: &str) -> bool {
+    flags.split(',').any(|flag| flag == wanted)
+}
+
 pub(crate) fn into_string(value: Value) -> String {
     match value {
         Value::BulkString(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
@@ -179,6 +194,7 @@ fn parse(reply: &str) -> Info {
     let facts = Facts(Ok(reply.to_owned()));
     let field = |name| facts.text(name).unwrap_or_default();
     let uptime = field("uptime_in_seconds").parse().unwrap_or(0_u64);
+    let mode = facts.text("redis_mode").unwrap_or_else(|_| field("server_mode"));
     Info {
         run_id: field("run_id"),
         replication_id: field("master_replid"),
@@ -186,12 +202,13 @@ fn parse(reply: &str) -> Info {
         follows_primary: field("master_link_status") == "up",
         replicas: ReplicaList::parse(reply),
         time: Duration::from_micros(field("server_time_usec").parse().unwrap_or_default()),
-        mode: facts.text("redis_mode").unwrap_or_else(|_| field("server_mode")),
-        is_cluster: reply.contains("_mode:cluster"),
-        role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
+        is_cluster: mode == "cluster",
+        role: if mode == "sentinel" { "sentinel".to_owned() } else { field("role") },
+        mode,
         uptime: Duration::from_secs(uptime.saturating_sub(1)),
         eviction_policy: matches!(checks::eviction(&facts), Ok((Some(_), _))).then(|| field("maxmemory_policy")),
         imitation: Imitation::of(&facts),
+        has_io_threads: field("io_threads_active") == "1",
     }
 }
 
@@ -212,5 +229,13 @@ mod tests {
         let promoted = parse(&reply.replace(&zeros, "ef56").replace("maxmemory:0", "maxmemory:9"));
         assert!(promoted.was_promoted() && promoted.eviction_policy.as_deref() == Some("allkeys-lru"));
         assert_eq!(parse("nonsense"), Info::default());
+    }
+
+    #[test]
+    fn only_policies_that_are_known_to_spare_a_lock_are_safe() {
+        assert!(["noeviction", "allkeys-lru", "volatile-lru"].into_iter().all(is_safe_policy));
+        assert!(
+            !["volatile-lrm", "optimistic-volatile", "allkeys-lfu", "volatile-ttl"].into_iter().any(is_safe_policy)
+        );
     }
 }

@@ -1,8 +1,8 @@
 //! Connects to the primary that the sentinels report, and polls them to notice a failover.
 
 use super::deadlines::{Deadlines, MAJORITY_TIMEOUT};
-use super::roster::Roster;
-use super::session::{Report, Session};
+use super::roster::{KnownSentinels, Signals};
+use super::session::{Report, SentinelSession};
 use super::tally;
 use crate::backend::redis::connection::primary::{Destination, ServerId};
 use crate::backend::redis::connection::{Connected, Connector, Hosts};
@@ -13,8 +13,9 @@ use crate::runtime::{events, sync::Locked};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -40,7 +41,7 @@ const LACKS_DETAILS: Risk = Risk::new(
 /// The known sentinels of one URL.
 #[derive(Default)]
 pub(crate) struct Sentinels {
-    pub(super) roster: Arc<Mutex<Roster>>,
+    pub(super) roster: Arc<Mutex<KnownSentinels>>,
     deadlines: Deadlines,
 }
 
@@ -121,7 +122,7 @@ impl Sentinels {
         if self.roster.locked().chosen().is_none() {
             return Ok(Destination::Current);
         }
-        let found = Arc::new(Mutex::new(Roster::default()));
+        let found = Arc::new(Mutex::new(KnownSentinels::default()));
         found.locked().restart(in_url);
         let location = Watch::new(name, found.clone()).primary().await?;
         let unconfirmed =
@@ -149,31 +150,45 @@ impl Sentinels {
         }
     }
 
-    /// See [`Roster::known_replicas`].
+    /// See [`KnownSentinels::known_replicas`].
     pub(crate) fn known_replicas(&self) -> usize {
         self.roster.locked().known_replicas()
     }
 
-    /// See [`Roster::shows_failover`].
+    /// See [`KnownSentinels::shows_failover`].
     pub(crate) fn show_failover(&self) -> bool {
         self.roster.locked().shows_failover()
     }
 
-    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`Roster::vouches_for`]. Without a
+    /// Asks the sentinels now, because a failover may have begun since their last answers. See [`KnownSentinels::vouches_for`]. Without a
     /// `silence`, it is enough that they are in touch with the primary as usual.
     pub(crate) async fn vouch_for(&self, primary: &Location, silence: Option<Duration>) -> bool {
+        let (asked, silence) = (self.ask_now().await, silence.unwrap_or(USUAL_SILENCE));
+        self.roster.locked().vouches_for(primary, asked, silence)
+    }
+
+    /// See [`KnownSentinels::unpromotable_replicas`].
+    pub(crate) async fn unpromotable_replicas(&self) -> BTreeSet<String> {
+        let was_listing = self.roster.locked().signals.lists_replicas.swap(true, Ordering::Relaxed);
+        if !was_listing {
+            self.ask_now().await;
+        }
+        self.roster.locked().unpromotable_replicas()
+    }
+
+    /// Queries the sentinels that answer, and waits for them briefly. Returns when they were asked.
+    async fn ask_now(&self) -> Instant {
         let (signals, asked) = (self.roster.locked().signals.clone(), Instant::now());
-        let silence = silence.unwrap_or(USUAL_SILENCE);
         signals.ask.notify_waiters();
         loop {
             let answered = signals.answered.notified();
             if !self.roster.locked().owes_answer(asked) || timeout_at(asked + VOUCH_TIMEOUT, answered).await.is_err() {
-                return self.roster.locked().vouches_for(primary, asked, silence);
+                return asked;
             }
         }
     }
 
-    /// See [`Roster::grace_period_left`].
+    /// See [`KnownSentinels::grace_period_left`].
     pub(crate) fn grace_period_left(&self) -> Duration {
         self.roster.locked().grace_period_left()
     }
@@ -208,23 +223,32 @@ async fn connect_writable(connector: &Connector) -> Result<Connected, BackendErr
 }
 
 /// Returns its session, the answer, and how long that took.
-type Query = BoxFuture<'static, (Session, Result<Report, BackendError>, Duration)>;
+type Query = BoxFuture<'static, (SentinelSession, Result<Report, BackendError>, Duration)>;
 
 /// Polls every known sentinel, each at its own pace, so that a slow one delays no other.
 struct Watch {
     /// The primary's name.
     name: String,
-    roster: Arc<Mutex<Roster>>,
+    roster: Arc<Mutex<KnownSentinels>>,
     /// The sentinels that have a query in `queries`.
     polled: Vec<Arc<Connector>>,
     queries: FuturesUnordered<Query>,
+    signals: Arc<Signals>,
     /// The primary, if the latest answers settle it.
     decision: Option<Location>,
 }
 
 impl Watch {
-    fn new(name: &str, roster: Arc<Mutex<Roster>>) -> Watch {
-        Watch { name: name.to_owned(), roster, polled: Vec::new(), queries: FuturesUnordered::new(), decision: None }
+    fn new(name: &str, roster: Arc<Mutex<KnownSentinels>>) -> Watch {
+        let signals = roster.locked().signals.clone();
+        Watch {
+            name: name.to_owned(),
+            roster,
+            signals,
+            polled: Vec::new(),
+            queries: FuturesUnordered::new(),
+            decision: None,
+        }
     }
 
     /// Waits until the sentinels agree on a primary, or all have answered or timed out.
@@ -243,7 +267,7 @@ impl Watch {
     /// Waits for the answers that could end the grace period. A sentinel that has restarted, or has led a long failover, reports a time
     /// that is too recent.
     async fn confirm_grace_period(&mut self) {
-        let is_open = |roster: &Roster| !roster.grace_period_left().is_zero() && roster.awaits_answer();
+        let is_open = |roster: &KnownSentinels| !roster.grace_period_left().is_zero() && roster.awaits_answer();
         while is_open(&self.roster.locked()) {
             self.next_decision().await;
         }
@@ -251,7 +275,7 @@ impl Watch {
 
     /// Waits until a majority of the deployment reports the same primary, or all known sentinels have answered or timed out.
     async fn confirm_by_majority(&mut self) {
-        let is_open = |roster: &Roster| roster.lacks_majority() && roster.awaits_answer();
+        let is_open = |roster: &KnownSentinels| roster.lacks_majority() && roster.awaits_answer();
         while is_open(&self.roster.locked()) {
             self.next_decision().await;
         }
@@ -268,7 +292,7 @@ impl Watch {
         for connector in known {
             if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &connector)) {
                 self.polled.push(connector.clone());
-                self.schedule(Session::new(connector, &self.name), async { false });
+                self.schedule(SentinelSession::new(connector, &self.name), async { false });
             }
         }
         let (session, answer, took) = self.queries.next().await?;
@@ -300,11 +324,13 @@ impl Watch {
     }
 
     /// Queries the sentinel after `pause`, which returns whether its peers must be listed too.
-    fn schedule(&self, mut session: Session, pause: impl Future<Output = bool> + Send + 'static) {
+    fn schedule(&self, mut session: SentinelSession, pause: impl Future<Output = bool> + Send + 'static) {
+        let signals = self.signals.clone();
         self.queries.push(Box::pin(async move {
             if pause.await {
                 session.forget_peers();
             }
+            session.lists_replicas = signals.lists_replicas.load(Ordering::Relaxed);
             let (began, answer) = (Instant::now(), session.query().await);
             (session, answer, began.elapsed())
         }));

@@ -1,13 +1,14 @@
 //! The connection to one sentinel, and the queries that are sent on it.
 
 use super::tally::Primary;
-use crate::backend::redis::{connection::Connector, errors::Outcome, reply::text};
+use crate::backend::redis::{connection::Connector, errors::Outcome, info::has_flag, reply::text};
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::runtime::executor::Task;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
+use std::collections::BTreeSet;
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -33,7 +34,9 @@ pub(super) struct Report {
     /// How many other sentinels it knows, if it reports that.
     pub peer_count: Option<usize>,
     /// The other sentinels that watch the primary, if they were listed this time.
-    pub peers: Option<Vec<Peer>>,
+    pub peers: Option<Vec<AnnouncedSentinel>>,
+    /// The addresses of the replicas that it never promotes, if it was asked for them and may list them.
+    pub unpromotable: BTreeSet<String>,
 }
 
 /// A sentinel's contact with the primary that it names, or with a peer. The default is that of a sentinel which does not report it.
@@ -49,17 +52,19 @@ pub(super) struct Contact {
 
 /// A sentinel, as another one announces it.
 #[derive(Clone)]
-pub(super) struct Peer {
+pub(super) struct AnnouncedSentinel {
     pub location: Location,
     pub id: String,
     pub contact: Contact,
 }
 
 /// Queries one sentinel repeatedly, and reconnects when necessary.
-pub(super) struct Session {
+pub(super) struct SentinelSession {
     pub connector: Arc<Connector>,
     /// The primary's name.
     name: String,
+    /// Whether each query also lists the replicas.
+    pub lists_replicas: bool,
     open: Option<OpenConnection>,
 }
 
@@ -74,9 +79,9 @@ struct OpenConnection {
     listed: Option<(Instant, Option<String>)>,
 }
 
-impl Session {
-    pub(super) fn new(connector: Arc<Connector>, name: &str) -> Session {
-        Session { connector, name: name.to_owned(), open: None }
+impl SentinelSession {
+    pub(super) fn new(connector: Arc<Connector>, name: &str) -> SentinelSession {
+        SentinelSession { connector, name: name.to_owned(), lists_replicas: false, open: None }
     }
 
     /// Makes the next query list the peers.
@@ -136,7 +141,12 @@ impl Session {
         if open.listed.is_none() {
             commands.cmd("SENTINEL").arg("MYID");
         }
+        if self.lists_replicas {
+            commands.cmd("SENTINEL").arg("REPLICAS").arg(&self.name);
+        }
         let mut replies = open.send(&commands).await?.into_iter();
+        let unpromotable =
+            self.lists_replicas.then(|| replies.next_back()).flatten().map(unpromotable).unwrap_or_default();
         let location = self.read_address(replies.next().unwrap_or(Value::Nil))?;
         let details = if open.denies_details { None } else { replies.next() }.unwrap_or(Value::Nil);
         open.denies_details |= matches!(&details, Value::ServerError(error) if error.code() == "NOPERM");
@@ -162,7 +172,17 @@ impl Session {
         let down_after =
             field(&details, "down-after-milliseconds").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
         let contact = if named_for.is_some() { Contact::of(&details) } else { Contact::default() };
-        Ok(Report { primary, named_for, replicas, down_after, contact, id: open.id.clone(), peer_count, peers })
+        Ok(Report {
+            primary,
+            named_for,
+            replicas,
+            down_after,
+            contact,
+            id: open.id.clone(),
+            peer_count,
+            peers,
+            unpromotable,
+        })
     }
 
     /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.
@@ -172,12 +192,12 @@ impl Session {
         (described == *location).then(|| Duration::from_millis(age_ms))
     }
 
-    async fn list_peers(&self, open: &mut OpenConnection) -> Result<Vec<Peer>, BackendError> {
+    async fn list_peers(&self, open: &mut OpenConnection) -> Result<Vec<AnnouncedSentinel>, BackendError> {
         let mut command = Pipeline::with_capacity(1);
         command.cmd("SENTINEL").arg("SENTINELS").arg(&self.name);
         let Some(Value::Array(peers)) = open.send(&command).await?.pop() else { return Ok(Vec::new()) };
         let peer = |peer| {
-            Some(Peer {
+            Some(AnnouncedSentinel {
                 location: self.tcp_location(field(peer, "ip")?, &field(peer, "port")?)?,
                 id: field(peer, "runid")?,
                 contact: Contact::of(peer),
@@ -222,8 +242,8 @@ impl Contact {
         let silence_ms = field(details, "last-ok-ping-reply").and_then(|ms| ms.parse().ok());
         Contact {
             silence: silence_ms.map(|ms| (Instant::now(), Duration::from_millis(ms))),
-            is_lost: flags.contains("disconnected") || flags.contains("s_down"),
-            fails_over: flags.contains("failover_in_progress"),
+            is_lost: has_flag(&flags, "disconnected") || has_flag(&flags, "s_down"),
+            fails_over: has_flag(&flags, "failover_in_progress"),
         }
     }
 }
@@ -254,6 +274,13 @@ pub(crate) fn detect_sentinel(
 
 pub(crate) fn not_a_data_server() -> BackendError {
     BackendError::refused("the server is a sentinel: write redis+sentinel://…/NAME")
+}
+
+/// Returns the addresses of the replicas with `replica-priority 0` in a reply to SENTINEL REPLICAS.
+fn unpromotable(reply: Value) -> BTreeSet<String> {
+    let Value::Array(replicas) = reply else { return BTreeSet::new() };
+    let barred = replicas.iter().filter(|replica| field(replica, "slave-priority").as_deref() == Some("0"));
+    barred.filter_map(|replica| Some(format!("{}:{}", field(replica, "ip")?, field(replica, "port")?))).collect()
 }
 
 /// Returns a field of a flat list of names and values.
