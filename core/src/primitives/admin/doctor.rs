@@ -174,7 +174,9 @@ fn independence<'a>(all: &[Examination], index: usize, address: impl Fn(usize) -
 
 /// Adds the risks that only the client has `noticed` to the findings about one URL. A check is ok only if it is ok on all its servers.
 fn merge(mut findings: Vec<Finding>, mut noticed: Vec<Finding>) -> Vec<Finding> {
-    noticed.retain(|it| findings.iter().all(|found| found.risk != it.risk));
+    // The client warns of any eviction, but only the examination says whether the policy is refused.
+    let evicts = |it: &Finding| it.check == Check::Eviction && it.risk.is_some();
+    noticed.retain(|it| findings.iter().all(|found| found.risk != it.risk && !(evicts(found) && evicts(it))));
     findings.retain(|found| found.risk.is_some() || noticed.iter().all(|it| it.check != found.check));
     findings.extend(noticed);
     // An unusable server refuses subscriptions too, which says nothing about its notifications.
