@@ -23,12 +23,13 @@ static HOOK: Once = Once::new();
 pub fn listen(env: Env, publish: Function<Published, ()>) -> napi::Result<External<Arc<Publish>>> {
     let (events, unread) = mpsc::channel();
     let wake = Wake::new(&env, publish, move |_| {
-        let Event { level, message, fields } = unread.try_recv().map_err(|_| Error::from_reason("spurious wake-up"))?;
+        let Event { id, level, message, fields } =
+            unread.try_recv().map_err(|_| Error::from_reason("spurious wake-up"))?;
         let fields = fields.into_iter().map(|(name, value)| {
             let may_name_options = matches!(name, "cause" | "error");
             (name.to_owned(), if may_name_options { camel_case_options(&value) } else { value })
         });
-        Ok((channel(level), with_advice(camel_case_options(&message)), fields.collect()).into())
+        Ok((channel(level), with_advice(id, camel_case_options(&message)), fields.collect()).into())
     })?;
     let publish = Arc::new((events, wake));
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&publish));
@@ -43,8 +44,8 @@ pub fn listen_to_debug() {
 }
 
 /// Most leaked leases come from a race with a timer: the acquire still resolves after losing the race, and nobody uses its result.
-fn with_advice(message: String) -> String {
-    if message.starts_with("a lease was dropped without release") {
+fn with_advice(id: &str, message: String) -> String {
+    if id == log::LEASE_DROPPED {
         message + "; use `withLock`, and set a timeout with `wait` or `signal` instead of Promise.race"
     } else {
         message

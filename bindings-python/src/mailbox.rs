@@ -129,7 +129,7 @@ impl Mailbox {
         }
         if missed > 0 {
             let message = format!("{missed} more events were not logged: the log handler is too slow");
-            events.push(Event { level: Level::Warn, message, fields: Vec::new() });
+            events.push(Event { id: "events_missed", level: Level::Warn, message, fields: Vec::new() });
         }
         let to_record = |event: Event| {
             let line = event.to_string();

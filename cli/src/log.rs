@@ -16,7 +16,7 @@ pub(crate) fn print_warnings(enabled: bool) {
         let (line, mut recent) = (event.to_string(), recent.lock().unwrap_or_else(PoisonError::into_inner));
         recent.retain(|_, printed| printed.elapsed() < REPEAT_AFTER);
         // `break` reports its own result.
-        if event.message != "lock broken" && !recent.contains_key(&line) {
+        if event.id != log::LOCK_BROKEN && !recent.contains_key(&line) {
             warn(format_args!("warning: {line}"));
             recent.insert(line, Instant::now());
         }

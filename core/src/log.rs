@@ -11,6 +11,8 @@ use tracing::field::{Field, Visit};
 use tracing::subscriber::Interest;
 use tracing::{Metadata, span};
 
+pub use crate::runtime::events::{LEASE_DROPPED, LOCK_BROKEN};
+
 /// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i32)]
@@ -28,6 +30,8 @@ pub enum Level {
 /// A log event. `Display` writes it as one line, with its fields escaped.
 #[derive(Debug, Clone)]
 pub struct Event {
+    /// The event's name in `tracing`. Compare it with this module's constants, because the wording of `message` may change.
+    pub id: &'static str,
     /// The severity.
     pub level: Level,
     /// A one-line message.
@@ -116,7 +120,8 @@ impl tracing::Subscriber for Subscriber {
     fn event(&self, event: &tracing::Event<'_>) {
         let Some(slot) = HOOK.get() else { return };
         if let Some(hook) = &*slot.read().unwrap_or_else(PoisonError::into_inner) {
-            let mut copy = Event { level: level(event.metadata()), message: String::new(), fields: Vec::new() };
+            let (id, level) = (event.metadata().name(), level(event.metadata()));
+            let mut copy = Event { id, level, message: String::new(), fields: Vec::new() };
             event.record(&mut Fields(&mut copy));
             hook(&copy);
         }

@@ -3,7 +3,7 @@
 use super::transaction::KeyQueues;
 use crate::backend::atomic::{AtomicUpdates, UnsupportedCommands, Update, UpdateError};
 use crate::backend::capability::Capability;
-use crate::error::{Error, Result, ServerReport, summary, truncate_middle};
+use crate::error::{Error, Result, report::Reports, truncate_middle};
 use crate::lease::client_handle::{ClientHandle, ContextRef};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count, check_length};
 use crate::options::check_duration;
@@ -102,12 +102,11 @@ pub(super) fn to_error(
         UpdateError::Server { kind, cause, outcome } => (kind, cause, outcome),
         UpdateError::Other(error) => return error,
     };
-    let cause = context.settings.explain(cause);
+    let mut cause = context.settings.explain(cause);
     // The server's message may quote a long key or argument.
-    let report = ServerReport { address: context.backends[0].address().to_owned(), cause: truncate_middle(cause) };
-    Error::cannot(kind, operation, summary::describe_server(&report))
+    cause.text = truncate_middle(cause.text);
+    Error::from_servers(kind, operation, Reports::single(context.backends[0].address(), cause))
         .with_name(key)
-        .with_servers(vec![report])
         .with_attempts(1, context.clock.now().since(started))
         .with_outcome(outcome)
 }

@@ -5,7 +5,7 @@
 
 use super::handle::{Atomic, backend, check_key, check_ttl, check_usable, send, to_error};
 use crate::backend::atomic::{Kind, Shadow, UpdateError};
-use crate::error::{Error, ErrorKind, Outcome, Result};
+use crate::error::{Error, ErrorKind, Outcome, Result, report::Cause};
 use crate::lease::client_handle::ContextRef;
 use crate::limits::check_value_length;
 use crate::runtime::{self, ProcessLocal};
@@ -215,7 +215,7 @@ impl State {
     }
 
     fn shadow_lost(&self) -> Error {
-        let cause = format!("the shadow key {:?} expired or was evicted", self.shadow.shadow_key);
+        let cause = Cause::unusable(&format!("the shadow key {:?} expired or was evicted", self.shadow.shadow_key));
         let error = UpdateError::Server { kind: ErrorKind::Unavailable, cause, outcome: Outcome::NotApplied };
         to_error(&self.context, "replace", &self.shadow.key, self.context.clock.now(), error)
     }

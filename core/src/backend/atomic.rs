@@ -1,7 +1,7 @@
 //! The capability of atomic updates, with its requests and replies.
 
 use crate::backend::value::Value;
-use crate::error::{Error, ErrorKind, Outcome, Result};
+use crate::error::{Error, ErrorKind, Outcome, Result, report::Cause};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -55,7 +55,7 @@ pub(crate) trait TransactionConnection: Send {
 
 pub(crate) enum UpdateError {
     /// The server rejected the request or did not answer. The caller adds what it was doing.
-    Server { kind: ErrorKind, cause: String, outcome: Outcome },
+    Server { kind: ErrorKind, cause: Cause, outcome: Outcome },
     /// An error that needs no more context: the keys cannot be updated together, or the reply is malformed.
     Other(Error),
 }

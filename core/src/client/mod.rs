@@ -8,7 +8,6 @@ mod primitives;
 
 use crate::backend::reply::Pong;
 use crate::error::Result;
-use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
 use crate::runtime;
@@ -111,7 +110,7 @@ impl Client {
             let pings = client.backends.iter().map(|backend| async {
                 let (answer, role, guarded) = match backend.connection().ping(timeout).await {
                     Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
-                    Err(BackendError { cause, code, .. }) => (Err(client.settings.explain(cause)), code, None),
+                    Err(error) => (Err(client.settings.explain((&error).into()).text), error.code, None),
                 };
                 let role = match role.as_str() {
                     "master" => Some("primary"),

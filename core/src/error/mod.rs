@@ -6,10 +6,13 @@
 pub(crate) mod backend;
 pub(crate) mod mask;
 pub(crate) mod option_names;
+pub(crate) mod report;
 mod source;
 pub(crate) mod summary;
 pub(crate) mod text;
 
+pub use report::ServerReport;
+use report::{Reports, Status};
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -154,16 +157,6 @@ impl LostReason {
     }
 }
 
-/// One server's response to the last attempt of a failed call. That of a server that failed is the error's
-/// [`source`](std::error::Error::source).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ServerReport {
-    /// `host:port`, or the path of a Unix socket. It never contains the password.
-    pub address: String,
-    /// The response or failure, such as `connection refused`, `no answer within 50 ms` or `held by others`.
-    pub cause: String,
-}
-
 /// The result type of this crate's fallible calls.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -177,11 +170,15 @@ struct Details {
     message: String,
     /// The words before the name, and the offset in `message` of the words after it. See [`Error::about`].
     around_name: Option<(String, usize)>,
+    /// The offset in `message` of a reason that [`Error::replace_reason`] may replace.
+    general_reason_at: Option<usize>,
     name: Option<String>,
     label: Option<String>,
     /// The `ttl` and `renew` options of a lease that expired.
     lease_options: Option<(Duration, bool)>,
-    servers: Vec<ServerReport>,
+    reports: Reports,
+    /// Whether `message` ends in the summary of `reports`, which says all about a single server.
+    has_summary: bool,
     attempts: u32,
     elapsed: Duration,
     outcome: Option<Outcome>,
@@ -202,10 +199,12 @@ impl Error {
             kind,
             message: message.into(),
             around_name: None,
+            general_reason_at: None,
             name: None,
             label: None,
             lease_options: None,
-            servers: Vec::new(),
+            reports: Reports::default(),
+            has_summary: false,
             attempts: 0,
             elapsed: Duration::ZERO,
             outcome: None,
@@ -240,9 +239,22 @@ impl Error {
         Error::about(kind, format!("cannot {operation}"), format_args!(": {reason}"))
     }
 
-    /// Replaces a general reason at the end of the message with one that the caller knows to be more exact.
-    pub(crate) fn replace_reason(mut self, general: &str, exact: &str) -> Error {
-        self.0.message = self.0.message.replace(general, exact);
+    /// Creates the error `cannot OPERATION "NAME": SUMMARY`, for a call that the servers have failed or refused.
+    pub(crate) fn from_servers(kind: ErrorKind, operation: &str, reports: Reports) -> Error {
+        Error::cannot(kind, operation, "").with_summary_of(reports)
+    }
+
+    /// Marks `reason`, which ends the message, as one that a caller may know more exactly.
+    pub(crate) fn with_general_reason(mut self, reason: &str) -> Error {
+        self.0.general_reason_at = Some(self.0.message.len() - reason.len());
+        self
+    }
+
+    /// Replaces a [general reason](Error::with_general_reason), if the error has one.
+    pub(crate) fn replace_reason(mut self, exact: &str) -> Error {
+        if let Some(start) = self.0.general_reason_at.take() {
+            self.0.message.replace_range(start.., exact);
+        }
         self
     }
 
@@ -261,9 +273,23 @@ impl Error {
         self
     }
 
-    pub(crate) fn with_servers(mut self, servers: Vec<ServerReport>) -> Error {
-        self.0.servers = servers;
+    pub(crate) fn with_servers(mut self, reports: Reports) -> Error {
+        self.0.reports = reports;
         self
+    }
+
+    /// Like [`Error::with_servers`], and appends their summary to the message.
+    pub(crate) fn with_summary_of(mut self, reports: Reports) -> Error {
+        self.0.message += &match self.0.kind {
+            ErrorKind::Refused => summary::describe_refusal(&reports),
+            _ => summary::describe_outage(&reports),
+        };
+        self.0.has_summary = true;
+        self.with_servers(reports)
+    }
+
+    pub(crate) fn reports(&self) -> &Reports {
+        &self.0.reports
     }
 
     pub(crate) fn with_attempts(mut self, attempts: u32, elapsed: Duration) -> Error {
@@ -343,7 +369,7 @@ impl Error {
 
     /// Returns each server's response to the last attempt. The list is empty if no server was contacted.
     pub fn servers(&self) -> &[ServerReport] {
-        &self.0.servers
+        self.0.reports.servers()
     }
 
     /// Returns the number of attempts made.
@@ -409,14 +435,12 @@ impl Error {
             text += &format!(" ({})", spell(ttl, renew));
         }
         // The details add nothing if the only server has reported that the lock is held.
-        let is_just_held = d.kind == ErrorKind::Busy
-            && d.servers.len() <= 1
-            && d.servers.iter().all(|it| it.cause == "held by others");
+        let is_just_held = d.kind == ErrorKind::Busy && matches!(d.reports.statuses(), [] | [Status::Held]);
         if d.attempts > 0 && !is_just_held {
             let plural = if d.attempts == 1 { "attempt" } else { "attempts" };
             text += &format!(" ({} {plural} in {}", d.attempts, format_elapsed(d.elapsed));
-            for server in d.servers.iter().filter(|it| d.servers.len() > 1 || !d.message.contains(&it.address)) {
-                text += &format!("; {server}");
+            if self.servers().len() > 1 || !d.has_summary {
+                text.extend(self.servers().iter().map(|server| format!("; {server}")));
             }
             text.push(')');
         }
@@ -434,14 +458,6 @@ impl fmt::Display for Error {
         f.write_str(&self.render(|ttl, renew| format!("ttl={ttl:?}, renew={renew}")))
     }
 }
-
-impl fmt::Display for ServerReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.address, self.cause)
-    }
-}
-
-impl std::error::Error for ServerReport {}
 
 /// Implements `Display` with the type's `name` method.
 macro_rules! display_name {

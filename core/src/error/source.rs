@@ -1,6 +1,6 @@
 //! Selects the cause that an error reports as its source.
 
-use super::{Error, ErrorKind, summary};
+use super::{Error, ErrorKind};
 
 impl std::error::Error for Error {
     /// Returns the cause: the [`ServerReport`](super::ServerReport) of a server that failed, or the [`io::Error`](std::io::Error) of an unreadable
@@ -9,7 +9,7 @@ impl std::error::Error for Error {
         match &self.0.source {
             Some(source) => Some(&*source.0),
             None if self.0.kind == ErrorKind::Busy => None,
-            None => Some(summary::first_failure(&self.0.servers)?),
+            None => Some(self.0.reports.first_failure()?),
         }
     }
 }

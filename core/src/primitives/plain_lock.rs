@@ -13,7 +13,7 @@ use crate::backend::keys::{self, Keys};
 use crate::backend::reply::Rewritten;
 use crate::backend::request::{Release, Rewrite};
 use crate::backend::token;
-use crate::error::{Error, ErrorKind, Result, summary::rejects_writes};
+use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::{AcquireGuard, ClientState};
 use crate::lease::handle::Lease;
@@ -118,7 +118,7 @@ impl PlainLock {
         let retry = Retry::new(client, Wait::For(self.retry_time().saturating_sub(elapsed)), Duration::ZERO);
         retry.on_failure(Box::new(move |client, error| {
             client.warn_of_retries(&name, elapsed + started.elapsed(), error.servers());
-            let rejected_at = rejects_writes(error.servers()).then(|| *rejected_at.get_or_init(Instant::now))?;
+            let rejected_at = error.reports().rejects_writes().then(|| *rejected_at.get_or_init(Instant::now))?;
             Some((rejected_at + max_rejection).max(started + timeout.saturating_sub(elapsed)))
         }))
     }

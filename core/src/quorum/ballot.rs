@@ -1,7 +1,7 @@
 //! One request that is sent to every server, and the replies so far.
 
 use crate::backend::{interface::Backend, reply::Response};
-use crate::error::{self, Error, ErrorKind, Outcome, backend::BackendError, summary};
+use crate::error::{self, Error, ErrorKind, Outcome, backend::BackendError, report::Cause};
 use crate::quorum::votes::{Others, Tally, Verdict, elected, majority, upheld};
 use crate::quorum::{context::ClientContext, in_flight::InFlight, per_server::PerServer};
 use crate::runtime::clock::Moment;
@@ -146,12 +146,11 @@ impl<R: Send + 'static> Ballot<R> {
 
     fn error_of_kind(&self, kind: ErrorKind, action: &str, context: &ClientContext, started: Moment) -> Error {
         let servers = context.server_reports(|server| match self.results[server].as_ref()? {
-            Ok(_) => Some("answered".to_owned()),
-            Err(error) => Some(error.cause.clone()),
+            Ok(_) => Some(Cause::answered()),
+            Err(error) => Some(error.into()),
         });
         let maybe_applied = self.results.iter().any(|result| !matches!(result, Some(Err(e)) if !e.maybe_applied));
-        Error::cannot(kind, action, summary::describe_servers(kind, &servers))
-            .with_servers(servers)
+        Error::from_servers(kind, action, servers)
             .with_attempts(1, context.clock.now().since(started))
             .with_outcome(if maybe_applied { Outcome::Unknown } else { Outcome::NotApplied })
     }

@@ -2,6 +2,7 @@
 
 use crate::backend::interface::Backend;
 use crate::backend::reply::FENCE_TOLERANCE_US;
+use crate::error::report::{Cause, Reports};
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::runtime::interrupt::{InterruptMark, Interrupts};
 use crate::runtime::{self, Process, ProcessLocal, clock::Clock, clock::Moment, events, rng::Rng, sync::Locked};
@@ -164,10 +165,10 @@ impl ClientContext {
     }
 
     /// Builds an error's report on each server. `cause` returns `None` for a server that has not replied.
-    pub(crate) fn server_reports(&self, cause: impl Fn(usize) -> Option<String>) -> Vec<ServerReport> {
-        let report = |server: usize| ServerReport {
-            address: self.backends[server].address().to_owned(),
-            cause: cause(server).map_or_else(|| "not answered yet".to_owned(), |cause| self.settings.explain(cause)),
+    pub(crate) fn server_reports(&self, cause: impl Fn(usize) -> Option<Cause>) -> Reports {
+        let report = |server: usize| {
+            let cause = cause(server).map_or_else(Cause::pending, |cause| self.settings.explain(cause));
+            (self.backends[server].address(), cause)
         };
         (0..self.backends.len()).map(report).collect()
     }

@@ -1,6 +1,6 @@
 //! Retry with backoff while the servers are unavailable, for as long as the caller waits. Acquiring a lock has a loop of its own.
 
-use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, summary};
+use crate::error::{Error, ErrorKind, Outcome, Result, backend::BackendError, report::Reports};
 use crate::options::{MAX_DURATION, Wait};
 use crate::quorum::context::ClientContext;
 use std::time::Duration;
@@ -112,15 +112,11 @@ impl<'a> Retry<'a> {
         // One timeout is for a new connection, and one for the reply.
         let deadline = deadline.max(started + backend.connection().timeout() * 2);
         self.context.process.timeout_at(deadline, attempt).await.unwrap_or_else(|| {
-            let cause = format!("no answer within {} ms", deadline.duration_since(started).as_millis());
-            let report = ServerReport { address: backend.address().to_owned(), cause };
-            Err(Error::new(
-                ErrorKind::Unavailable,
-                format!("timed out waiting for {}", summary::describe_server(&report)),
-            )
-            .with_servers(vec![report])
-            .with_attempts(1, started.elapsed())
-            .with_outcome(Outcome::Unknown))
+            let timed_out = &BackendError::timed_out(deadline.duration_since(started));
+            Err(Error::new(ErrorKind::Unavailable, "timed out waiting for ")
+                .with_summary_of(Reports::single(backend.address(), timed_out.into()))
+                .with_attempts(1, started.elapsed())
+                .with_outcome(Outcome::Unknown))
         })
     }
 }

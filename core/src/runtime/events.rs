@@ -23,36 +23,46 @@ pub(crate) static HOOK_RANK: AtomicI32 = AtomicI32::new(0);
 /// Whether the hook is a binding's own queue, which never blocks and is therefore called directly.
 pub(crate) static HOOK_IS_NONBLOCKING: AtomicBool = AtomicBool::new(false);
 
+/// The ID of the warning about a lease that was dropped without a release.
+pub const LEASE_DROPPED: &str = "lease_dropped";
+/// The ID of the warning that this client has broken a lock.
+pub const LOCK_BROKEN: &str = "lock_broken";
+
 /// Logs an event with the target `quorlock`. Fields are written as for `tracing`: `name`, `%name`, `name = value` or `name = %value`.
+///
+/// A warning that a binding must recognize starts with `@ID`, a constant that becomes the event's name.
 ///
 /// A `%` field is recorded as a string, which a subscriber escapes. It prints the message as it is, so that is escaped here.
 macro_rules! event {
-    ($level:ident [$($copies:tt)*] [$($fields:tt)*] $name:ident = %$value:expr, $($rest:tt)+) => {
+    ($level:tt [$($copies:tt)*] [$($fields:tt)*] $name:ident = %$value:expr, $($rest:tt)+) => {
         $crate::runtime::events::event!($level [$($copies)* let copy = $value.to_string();] [$($fields)* $name = copy,] $($rest)+)
     };
-    ($level:ident [$($copies:tt)*] [$($fields:tt)*] $name:ident = $value:expr, $($rest:tt)+) => {
+    ($level:tt [$($copies:tt)*] [$($fields:tt)*] $name:ident = $value:expr, $($rest:tt)+) => {
         $crate::runtime::events::event!($level [$($copies)* let copy = $value.to_owned();] [$($fields)* $name = copy,] $($rest)+)
     };
-    ($level:ident $copies:tt $fields:tt %$name:ident, $($rest:tt)+) => {
+    ($level:tt $copies:tt $fields:tt %$name:ident, $($rest:tt)+) => {
         $crate::runtime::events::event!($level $copies $fields $name = %$name, $($rest)+)
     };
-    ($level:ident $copies:tt $fields:tt $name:ident, $($rest:tt)+) => {
+    ($level:tt $copies:tt $fields:tt $name:ident, $($rest:tt)+) => {
         $crate::runtime::events::event!($level $copies $fields $name = $name, $($rest)+)
     };
-    ($level:ident [$($copies:tt)*] [$($fields:tt)*] $message:literal) => {
+    (($level:ident $($id:path)?) [$($copies:tt)*] [$($fields:tt)*] $message:literal) => {
         if $crate::runtime::events::enabled(tracing::Level::$level) {
             $($copies)*
             let message = $crate::error::text::one_line(&format!($message));
-            let emit = move || tracing::event!(target: "quorlock", tracing::Level::$level, $($fields)* "{message}");
+            let emit = move || tracing::event!($(name: $id,)? target: "quorlock", tracing::Level::$level, $($fields)* "{message}");
             $crate::runtime::events::enqueue(tracing::Level::$level, emit);
         }
     };
 }
 
-macro_rules! debug { ($($event:tt)+) => { $crate::runtime::events::event!(DEBUG [] [] $($event)+) } }
-macro_rules! info { ($($event:tt)+) => { $crate::runtime::events::event!(INFO [] [] $($event)+) } }
-macro_rules! warning { ($($event:tt)+) => { $crate::runtime::events::event!(WARN [] [] $($event)+) } }
-macro_rules! error { ($($event:tt)+) => { $crate::runtime::events::event!(ERROR [] [] $($event)+) } }
+macro_rules! debug { ($($event:tt)+) => { $crate::runtime::events::event!((DEBUG) [] [] $($event)+) } }
+macro_rules! info { ($($event:tt)+) => { $crate::runtime::events::event!((INFO) [] [] $($event)+) } }
+macro_rules! warning {
+    (@$id:path, $($event:tt)+) => { $crate::runtime::events::event!((WARN $id) [] [] $($event)+) };
+    ($($event:tt)+) => { $crate::runtime::events::event!((WARN) [] [] $($event)+) };
+}
+macro_rules! error { ($($event:tt)+) => { $crate::runtime::events::event!((ERROR) [] [] $($event)+) } }
 pub(crate) use {debug, error, event, info, warning as warn};
 
 /// Returns the number of a level, from 1 for debug to 4 for error.

@@ -125,7 +125,7 @@ impl<C: Clone> Supervisor<C> {
     pub(crate) fn mark_down(&self, error: BackendError) {
         if self.down_since.locked().is_none() {
             *self.down_since.locked() = Some(Instant::now());
-            let message = summary::connect_failure(&self.traffic.address, &error.cause);
+            let message = summary::connect_failure(&self.traffic.address, error.reason, &error.cause);
             events::warn!(server = %self.traffic.address, cause = %error.cause, "{message}");
         }
         self.set_if(|_| true, State::Down(BackendError { maybe_applied: false, ..error }));

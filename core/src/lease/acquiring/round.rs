@@ -12,6 +12,7 @@ use super::state::AttemptFailure;
 use crate::backend::reply::{AcquireReply, Expiry, Ownership};
 use crate::backend::request::{Acquire, Grant, IfBusy, Urgency};
 use crate::backend::{interface::Backend, keys::Keys, mode::Mode, token};
+use crate::error::report::Cause;
 use crate::lease::client_state::ClientState;
 use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::rollback::roll_back;
@@ -238,14 +239,14 @@ impl Round {
     }
 
     /// Words the server's reply for an error, if there was one.
-    pub(super) fn cause(&self, server: usize) -> Option<String> {
-        Some(String::from(match self.results[server].as_ref()? {
-            Ok(()) if self.agreement.is_busy(server) => "held by others",
-            Ok(()) if self.agreement.is_ahead(server) => FENCE_AHEAD,
-            Ok(()) if self.agreement.is_guarded(server) => RESTARTED,
-            Ok(()) => "granted",
-            Err(error) => &error.cause,
-        }))
+    pub(super) fn cause(&self, server: usize) -> Option<Cause> {
+        Some(match self.results[server].as_ref()? {
+            Ok(()) if self.agreement.is_busy(server) => Cause::held(),
+            Ok(()) if self.agreement.is_ahead(server) => Cause::unusable(FENCE_AHEAD),
+            Ok(()) if self.agreement.is_guarded(server) => Cause::unusable(RESTARTED),
+            Ok(()) => Cause::granted(),
+            Err(error) => error.into(),
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The state of one acquire call, which the retry loop and the wait queue share.
 
 use crate::backend::{keys::Keys, mode::Mode};
+use crate::error::report::Cause;
 use crate::lease::client_state::ClientState;
 use crate::lease::holding::HeldLock;
 use crate::options::{LockSettings, Wait};
@@ -38,7 +39,7 @@ pub(super) struct AcquireState<'a> {
     pub ticket: i64,
     pub attempts: u32,
     /// Each server's last reply, worded for an error.
-    pub causes: PerServer<Option<String>>,
+    pub causes: PerServer<Option<Cause>>,
     /// Whether a server may still grant the lock, until the rollback reaches it.
     pub outcome_unknown: bool,
     /// The result of the last round that was not cancelled by the end of the wait.
@@ -110,7 +111,7 @@ impl<'a> AcquireState<'a> {
     pub(super) fn warn_of_outage(&self, since: Option<Moment>) {
         if let Some(since) = since.filter(|_| self.settings.is_drop_in()) {
             let servers = self.client.server_reports(|server| self.causes[server].clone());
-            self.client.warn_of_retries(self.name, self.client.clock.now().since(since), &servers);
+            self.client.warn_of_retries(self.name, self.client.clock.now().since(since), servers.servers());
         }
     }
 

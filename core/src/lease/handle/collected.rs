@@ -21,6 +21,7 @@ pub fn keep_collected<T: Borrow<Lease> + Send + Sync + 'static>(owner: Arc<T>) {
     lease.locks().for_each(|lock| lock.is_collected.store(true, Ordering::Relaxed));
     let (lock, address) = (lease.first_lock().clone(), Arc::as_ptr(&owner).addr());
     events::warn!(
+        @events::LEASE_DROPPED,
         name = %lock.name,
         label = lock.label(),
         "a lease was dropped without release: it is renewed until the process ends, or `quorlock break` frees the lock"

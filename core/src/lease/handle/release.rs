@@ -101,7 +101,8 @@ impl Lease {
 
     fn abandon_locks(&self) {
         for lock in self.locks().filter(|lock| lock.handle(Event::Abandon).ended == Some(End::Abandoned)) {
-            events::warn!(name = %lock.name, label = lock.label(), "a lease was dropped without release: the lock stays held until its TTL expires");
+            events::warn!(@events::LEASE_DROPPED, name = %lock.name, label = lock.label(),
+                "a lease was dropped without release: the lock stays held until its TTL expires");
         }
     }
 

@@ -4,7 +4,7 @@
 
 use super::held_lock::HeldLock;
 use super::machine::{End, LeaseState};
-use crate::error::{Error, ErrorKind, LostReason, Result, ServerReport, TransactionOutcome, summary};
+use crate::error::{Error, ErrorKind, LostReason, Result, TransactionOutcome, report::Reports, summary};
 use crate::runtime::{events, sync::Locked};
 use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
 
@@ -66,28 +66,27 @@ impl HeldLock {
     /// Returns why the lease was not extended, or `None` if nobody wanted it to be.
     pub(crate) fn expiry_cause(&self) -> Option<String> {
         let validity = self.validity();
-        let describe = |servers| summary::describe_servers(ErrorKind::Unavailable, servers);
-        match &self.last_failure()[..] {
+        let reports = self.last_failure();
+        let describe = || summary::describe_outage(&reports);
+        match reports.servers() {
             [] if !validity.needs_renewal() => None,
             [] if validity.is_unconfirmed || self.released() => Some("no answer before the deadline".to_owned()),
             [] => Some("none was sent in time; the process may have been paused".to_owned()),
-            single @ [_] => Some(describe(single)),
-            quorum => {
-                Some(quorum.iter().fold(describe(quorum), |text, it| format!("{text}; {}: {}", it.address, it.cause)))
-            }
+            [_] => Some(describe()),
+            quorum => Some(quorum.iter().fold(describe(), |text, it| format!("{text}; {}: {}", it.address, it.cause))),
         }
     }
 
-    fn last_failure(&self) -> Vec<ServerReport> {
-        self.inner.locked().last_failure.to_vec()
+    fn last_failure(&self) -> Reports {
+        self.inner.locked().last_failure.as_deref().cloned().unwrap_or_default()
     }
 
     /// Keeps the result of an extension or of a job's last write, to explain a later expiry.
     pub(crate) fn record_result<T>(&self, result: &Result<T>) {
         match result {
-            Ok(_) => self.inner.locked().last_failure = Box::default(),
+            Ok(_) => self.inner.locked().last_failure = None,
             Err(error) if error.kind() == ErrorKind::Unavailable => {
-                self.inner.locked().last_failure = error.servers().into()
+                self.inner.locked().last_failure = Some(Box::new(error.reports().clone()))
             }
             Err(_) => {}
         }

@@ -4,7 +4,7 @@ use super::loss_callback::{Callback, RunOn};
 use super::machine::{Actions, Custody, End, Event, Free, LeaseState, Validity};
 use super::quorum_view::QuorumView;
 use crate::backend::{keys::Keys, request::Grant};
-use crate::error::{LostReason, ServerReport, TransactionOutcome};
+use crate::error::{LostReason, TransactionOutcome, report::Reports};
 use crate::lease::grant::Granted;
 use crate::lease::registry::{Registered, Registry};
 use crate::options::{HolderId, HolderIds, LockSettings};
@@ -64,7 +64,7 @@ pub(super) struct Inner {
     /// The request and the block for which the lock is held.
     holders: HolderIds,
     /// Each server's response to the last extension, if that failed.
-    pub last_failure: Box<[ServerReport]>,
+    pub last_failure: Option<Box<Reports>>,
     /// The exported token that this one has replaced. A failover or a snapshot can bring it back.
     pub adopted_token: Option<Box<str>>,
     /// Where a delayed release stores its token, so that others can end the delay.
@@ -102,7 +102,7 @@ impl HeldLock {
             stopped_at: now,
             may_hold,
             holders: settings.caller.ids.iter().copied().filter(|id| matches!(id, HolderId::Request(_))).collect(),
-            last_failure: Box::default(),
+            last_failure: None,
             adopted_token: None,
             release_record_key: None,
             group: None,

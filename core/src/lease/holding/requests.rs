@@ -7,7 +7,7 @@ use crate::backend::{
     interface::Backend,
     request::{Grant, Urgency},
 };
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result, report::Cause};
 use crate::lease::export::Export;
 use crate::quorum::{ballot::Ballot, votes::Verdict};
 use crate::runtime::{clock::Moment, events};
@@ -114,7 +114,7 @@ impl HeldLock {
         }
         let cause = "it expires during a failover, while other clients may still acquire locks on the old primary";
         let error = Error::cannot(ErrorKind::Unavailable, EXTEND, cause);
-        Err(self.named(error.with_servers(self.client.server_reports(|_| Some(cause.to_owned())))))
+        Err(self.named(error.with_servers(self.client.server_reports(|_| Some(Cause::unusable(cause))))))
     }
 
     /// Ends the lease because a request sent at `sent` found that the lock is no longer ours. Returns that request's error.

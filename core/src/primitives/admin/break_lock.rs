@@ -34,7 +34,7 @@ pub(crate) async fn break_lock(handle: &ClientHandle, name: &str) -> Result<u64>
     let client = handle.state().map_err(|e| e.with_name(name))?.clone();
     let fence = runtime::run_to_completion(Box::pin(async move { break_all(&client, &keys).await })).await;
     let fence = fence.map_err(|e| e.with_name(name))?;
-    events::warn!(name, fence, "lock broken");
+    events::warn!(@events::LOCK_BROKEN, name, fence, "lock broken");
     Ok(fence)
 }
 

@@ -28,7 +28,7 @@ pub(crate) async fn probe(
         let probes = selected.into_iter().enumerate().map(|(server, is_selected)| async move {
             let backend = client.backends.get(server).filter(|it| is_selected && !it.connection().lacks_schema())?;
             let error = probe_server(client, &**backend, locks).await.err()?;
-            Some(BackendError { cause: client.settings.explain(error.cause), ..error })
+            Some(BackendError { cause: client.settings.explain((&error).into()).text, ..error })
         });
         Ok(join_all(probes).await)
     }))

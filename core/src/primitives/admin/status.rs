@@ -4,7 +4,7 @@ use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::registration::Holder;
 use crate::backend::reply::{LockState, Response, Scanned, Waiters};
-use crate::error::{Error, ErrorKind, Result, ServerReport};
+use crate::error::{Error, ErrorKind, Result, report::Reports};
 use crate::lease::client_state::ClientState;
 use crate::limits::check_length;
 use crate::options::MAX_NAME_BYTES;
@@ -138,16 +138,15 @@ pub(in crate::primitives) async fn scan_servers(
         let errors = || backends.iter().zip(&scans).filter_map(|(backend, scan)| Some((backend, scan.as_ref().err()?)));
         let refused = errors().all(|(_, error)| error.permanent);
         let kind = if refused { ErrorKind::Refused } else { ErrorKind::Unavailable };
-        let reports = errors().map(|(backend, error)| ServerReport {
-            address: backend.address().to_owned(),
-            cause: settings.explain(error.cause.clone()),
-        });
-        let reports: Vec<_> = reports.collect();
-        let reason = match &backends[..] {
-            [_] => crate::error::summary::describe_servers(kind, &reports),
-            _ => format!("no quorum: {} of {} servers usable", backends.len() - reports.len(), backends.len()),
+        let reports = errors().map(|(backend, error)| (backend.address(), settings.explain(error.into())));
+        let reports: Reports = reports.collect();
+        let (head, usable) = (format!("cannot list the {what}: "), scans.iter().flatten().count());
+        let error = match backends.len() {
+            1 => Error::new(kind, head).with_summary_of(reports),
+            total => {
+                Error::new(kind, format!("{head}no quorum: {usable} of {total} servers usable")).with_servers(reports)
+            }
         };
-        let error = Error::new(kind, format!("cannot list the {what}: {reason}")).with_servers(reports);
         return Err(error.with_attempts(1, client.clock.now().since(started)));
     }
     Ok(scans.into_iter().flatten().collect())

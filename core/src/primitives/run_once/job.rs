@@ -7,7 +7,6 @@ use super::{attempts, delay};
 use crate::backend::keys;
 use crate::backend::request::{JobKeys, StoreResult};
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::acquiring::errors::HELD_BY_OTHER;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
@@ -199,7 +198,7 @@ impl RunOnce {
         } else {
             return error;
         };
-        error.replace_reason(HELD_BY_OTHER, reason)
+        error.replace_reason(reason)
     }
 
     /// Stores the result of the job that was started under `lease`, and then releases the lease.

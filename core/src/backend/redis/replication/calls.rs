@@ -44,7 +44,11 @@ impl Replication {
             return Ok(());
         }
         let result = self.wait_for_batch(key, Urgency::default()).await;
-        result.map_err(|error| BackendError { permanent: error.permanent, ..BackendError::not_sent(error.cause) })
+        result.map_err(|error| BackendError {
+            permanent: error.permanent,
+            reason: error.reason,
+            ..BackendError::not_sent(error.cause)
+        })
     }
 
     /// Whether a write that has been answered needs [`Replication::confirm`].

@@ -25,9 +25,9 @@ const MARGIN: Duration = Duration::from_millis(1300);
 /// Servers whose uptimes differ by less than this started together. Uptime is reported in whole seconds.
 const SAME_START: Duration = Duration::from_millis(2500);
 
-pub(crate) const SAME_SERVER: &str = "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
+const SAME_SERVER: &str = "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
     primary belong in one URL";
-pub(crate) const CHANGED_URL: &str = "the server was behind another URL of this client until now";
+const CHANGED_URL: &str = "the server was behind another URL of this client until now";
 
 /// What a server reports about itself.
 pub(super) struct Identity {

@@ -17,4 +17,4 @@ mod roster_upkeep;
 
 pub(crate) use guard::RestartGuard;
 pub(crate) use identification::Identification;
-pub(crate) use members::{CHANGED_URL, Members, SAME_SERVER};
+pub(crate) use members::Members;

@@ -2,7 +2,7 @@
 
 use super::tally::Primary;
 use crate::backend::redis::{connection::Connector, errors::Outcome, info::has_flag, reply::text};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::url::Location;
 use crate::runtime::executor::Task;
 use futures_util::future::BoxFuture;
@@ -217,7 +217,7 @@ impl SentinelSession {
             }
             Outcome::Failed(error) if error.code == "NOAUTH" => Err(BackendError::refused(
                 "a password is needed: set sentinel_user and sentinel_pass in the URL's query to log in to the sentinels",
-            )),
+            ).because(Reason::LoginFailed)),
             Outcome::Failed(error) if error.cause.starts_with("unknown command") => {
                 Err(BackendError::refused("the server is not a sentinel"))
             }

@@ -4,9 +4,8 @@ use super::state::Inner;
 use crate::backend::checks::{Examination, Facts, Finding, STEP_TIMEOUT, fifo, ok, read_clock, risk_if, step};
 use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::redis::checks;
-use crate::backend::redis::restart_guard::SAME_SERVER;
 use crate::backend::redis::{connection::PROBE, reply::text, script::Call};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::dns::HostResolver;
 use crate::net::risks::{COST_OF_MOVING, Check, Risk};
 use crate::net::url::Location;
@@ -35,8 +34,9 @@ const LACKS_COMMANDS: Risk = Risk::new(
 impl Inner {
     /// `queue` is the queue of a test lock, which has no waiters.
     pub(super) async fn examine(&self, queue: &str) -> Examination {
-        let (settings, sentinels, denied, clock, mut fifo, host) = tokio::join!(
+        let (settings, session, sentinels, denied, clock, mut fifo, host) = tokio::join!(
             self.read_settings(),
+            self.wait_for_session(Instant::now(), STEP_TIMEOUT),
             self.route.examine_sentinels(),
             self.try_commands(queue),
             read_clock(self.time_us()),
@@ -92,7 +92,7 @@ impl Inner {
         verdicts.extend(checks::look_alike(&info).map(|verdict| (Check::Version, verdict)));
         verdicts.extend(sentinels.map(|sentinels| (Check::Sentinels, sentinels.verdict)));
         let is_cluster_node = info.get("cluster_enabled") == Ok(1_u8);
-        if info.0.is_err_and(|cause| cause == SAME_SERVER) {
+        if session.is_err_and(|error| error.reason == Reason::SameServer) {
             verdicts.push((Check::Independence, risk_if(true, COUNTS_ONCE, "another URL leads to the same server")));
         }
         let findings = Finding::all(self.address(), verdicts);

@@ -3,16 +3,12 @@
 use super::state::{Inner, Session};
 use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
 use crate::backend::redis::{
-    errors::send_command,
-    gate::Fact,
-    info::Info,
-    restart_guard::{CHANGED_URL, Identification},
-    script::Call,
+    errors::send_command, gate::Fact, info::Info, restart_guard::Identification, script::Call,
 };
 use crate::backend::registration;
 use crate::backend::subscriptions::next_generation;
 use crate::backend::supervisor::{Transport, health_check};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::{tcp, url::Location};
 use crate::runtime::events;
 use crate::runtime::executor::Task;
@@ -132,7 +128,7 @@ impl Inner {
             match identity {
                 Ok(standing) => return Ok((connected, Some(standing))),
                 // This is treated like a disconnect a moment later: calls keep waiting for the next connection.
-                Err(error) if !error.permanent && error.cause != CHANGED_URL && retries < 3 => retries += 1,
+                Err(error) if !error.permanent && error.reason != Reason::ChangedUrl && retries < 3 => retries += 1,
                 Err(error) => return Err(error),
             }
         }

@@ -18,7 +18,7 @@ use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscriptions;
 use crate::backend::supervisor::address_check::{AddressCheck, Policy};
 use crate::backend::supervisor::{Supervisor, admission::Admission};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::adaptive_timeout::{AdaptiveTimeout, MAX_SLOW_REPLY, REQUEST_ROUND_TRIPS};
 use crate::net::url::Location;
 use crate::options::ClientSettings;
@@ -131,7 +131,7 @@ impl Session {
 
     fn if_responsive(self) -> Result<Session, BackendError> {
         if self.is_unresponsive() {
-            Err(BackendError::not_sent("no answer to the last two requests"))
+            Err(BackendError::not_sent("no answer to the last two requests").because(Reason::NoAnswer))
         } else {
             Ok(self)
         }

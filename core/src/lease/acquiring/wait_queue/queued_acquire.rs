@@ -5,6 +5,7 @@ use crate::backend::checks::POLLS;
 use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::{keys::Keys, request::Release, token, vote::Vote};
+use crate::error::report::Cause;
 use crate::lease::acquiring::line::Member;
 use crate::lease::acquiring::rivals::Rivals;
 use crate::lease::acquiring::round::{FENCE_AHEAD, RESTARTED};
@@ -176,15 +177,15 @@ impl<'a> QueuedAcquire<'a> {
         for ((entry, cause), backend) in self.entries.iter().zip(&mut acquire.causes).zip(&self.client.backends) {
             let is_guarded =
                 || !matches!(backend.connection().vote(self.client.clock.now()), Vote::Full | Vote::Unverified);
-            *cause = Some(String::from(match (&entry.last_result, entry.state) {
-                (Some(Ok(())), State::Ahead) => FENCE_AHEAD,
-                (Some(Ok(())), State::Granted(_)) if is_guarded() => RESTARTED,
-                (Some(Ok(())), State::Granted(_) | State::Claimed(_)) => "granted",
-                (Some(Ok(())), _) => "held by others",
-                (Some(Err(error)), _) => &error.cause,
-                (None, _) if entry.cannot_subscribe() => "cannot subscribe to notifications",
+            *cause = Some(match (&entry.last_result, entry.state) {
+                (Some(Ok(())), State::Ahead) => Cause::unusable(FENCE_AHEAD),
+                (Some(Ok(())), State::Granted(_)) if is_guarded() => Cause::unusable(RESTARTED),
+                (Some(Ok(())), State::Granted(_) | State::Claimed(_)) => Cause::granted(),
+                (Some(Ok(())), _) => Cause::held(),
+                (Some(Err(error)), _) => error.into(),
+                (None, _) if entry.cannot_subscribe() => Cause::unusable("cannot subscribe to notifications"),
                 (None, _) => continue,
-            }));
+            });
         }
     }
 
