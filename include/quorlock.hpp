@@ -251,9 +251,16 @@ public:
     using std::optional<lease>::optional;
     optional_lease() = default;
     optional_lease(std::optional<lease> &&other) noexcept : std::optional<lease>(std::move(other)) {}
+    bool has_value() const & noexcept { return std::optional<lease>::has_value(); }
     explicit operator bool() const & noexcept { return has_value(); }
+
     // Name the lease, as in `if (auto lease = client.try_acquire(name))`.
+    bool has_value() const && = delete;
     explicit operator bool() const && = delete;
+    friend bool operator==(const optional_lease &&, std::nullopt_t) = delete;
+    friend bool operator!=(const optional_lease &&, std::nullopt_t) = delete;
+    friend bool operator==(std::nullopt_t, const optional_lease &&) = delete;
+    friend bool operator!=(std::nullopt_t, const optional_lease &&) = delete;
 };
 
 // A non-blocking acquire with a descriptor of its own. Call finish() when fd() is readable. The destructor cancels it. For many

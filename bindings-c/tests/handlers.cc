@@ -72,7 +72,8 @@ static void a_lease_that_no_handler_takes_is_released(const quorlock::client &cl
 
 static void an_abandoned_lease_stays_listed(const quorlock::client &client) {
     client.acquire("abandoned/1").abandon();
-    CHECK(client.names("abandoned/") == std::vector<std::string>{"abandoned/1"} && !client.try_acquire("abandoned/1").has_value());
+    const auto rival = client.try_acquire("abandoned/1");
+    CHECK(client.names("abandoned/") == std::vector<std::string>{"abandoned/1"} && !rival);
 }
 
 int main(int, char **argv) {

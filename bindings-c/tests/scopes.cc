@@ -16,6 +16,14 @@ template <class Error, class Body> static bool throws(const char *text, Body bod
     return false;
 }
 
+// How many of the other ways to test an optional compile for it.
+template <class Optional>
+constexpr int conditions_on = int{requires { std::declval<Optional>().has_value(); }} +
+                              int{requires { std::declval<Optional>() == std::nullopt; }} +
+                              int{requires { std::declval<Optional>() != std::nullopt; }} +
+                              int{requires { std::nullopt == std::declval<Optional>(); }} +
+                              int{requires { std::nullopt != std::declval<Optional>(); }};
+
 int main(int, char **argv) {
     static_assert(!std::is_copy_constructible_v<quorlock::lease> && std::is_nothrow_move_constructible_v<quorlock::lease>);
     quorlock_client_options client_options = QUORLOCK_CLIENT_OPTIONS_INIT;
@@ -28,10 +36,15 @@ int main(int, char **argv) {
         throw std::range_error("of its own");
     }));
     auto lease = client.acquire("job", lock_options().ttl(1.5min).label("report"));
-    assert(lease.name() == "job" && lease.remaining() > 1min && !client.try_acquire("job").has_value());
+    assert(lease.name() == "job" && lease.remaining() > 1min);
+    const auto rival = client.try_acquire("job");
+    assert(!rival.has_value() && rival == std::nullopt && !(std::nullopt != rival));
+    assert(client.try_acquire("free").value().held());
     // Only a named lease is a condition, because a temporary is released before the body of an `if`.
     using attempt = decltype(client.try_acquire("job"));
     static_assert(std::is_constructible_v<bool, attempt &> && !std::is_constructible_v<bool, attempt>);
+    static_assert(conditions_on<attempt &> == 5 && conditions_on<const attempt &> == 5);
+    static_assert(conditions_on<attempt> == 0 && conditions_on<const attempt> == 0);
     static_assert(std::is_convertible_v<attempt, std::optional<quorlock::lease>>);
     static_assert(std::is_assignable_v<attempt &, std::optional<quorlock::lease>>);
     assert(throws<quorlock::busy>("another client holds it", [&] { return client.acquire("job", lock_options().wait(0s)); }));
