@@ -54,5 +54,4 @@ function releaseOnSignal() {
 
 exports.releaseOnSignal = releaseOnSignal
 exports.lookForSubscribers = lookForSubscribers
-exports.hears = hears
 exports.warn = (message, fields) => publish('warn', message, fields)

@@ -2,8 +2,9 @@
 // Locks stay taken while their work runs: through close(), its drain, and garbage collection.
 const assert = require('node:assert/strict')
 const { EventEmitter, once } = require('node:events')
+const { Readable } = require('node:stream')
 const test = require('node:test')
-const { Child, connect, fails, testbed, until } = require('./helpers.js')
+const { Child, connect, fails, sleep, testbed, until } = require('./helpers.js')
 
 const bodies = {
   withLock: (client, body) => client.withLock('job', body),
@@ -130,19 +131,64 @@ test('a block cannot begin with a lost lease, whose lock is then freed', async (
   await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{job}')) === 0)
 })
 
-test('a drain admits calls from a timer if they pass the lease, and otherwise says so', async (t) => {
-  const bed = await testbed(t)
-  const client = connect(t, bed.urls)
-  const inTimer = (start) => new Promise((resolve) => setImmediate(() => resolve(start())))
-  let closing
-  await client.withLock('order', async (within) => {
+test("a drain admits a holder's calls from its callbacks, until its function ends", async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const styles = {
+    timer: (work) => new Promise((resolve) => setImmediate(() => resolve(work()))),
+    'a promise that is awaited later': async (work) => {
+      const started = sleep(1).then(work)
+      await Promise.allSettled([started])
+      return await started
+    },
+    stream: (work) => Readable.from([1]).map(work).toArray().then(([result]) => result),
+  }
+  const [keepsDraining, ended] = [await client.acquire('other'), Promise.withResolvers()]
+  let closing, afterwards
+  await client.withLock('order', async () => {
     closing = client.close({ drain: 60_000 })
-    assert.match((await fails(inTimer(() => client.acquire('stock')), 'QUORLOCK_CLOSED')).message, /`within`/)
-    assert.equal(await inTimer(() => client.withLock('stock', { within }, () => 'taken')), 'taken')
-    assert.equal(await inTimer(() => client.runOnce('mail', { keep: 1_000, within }, () => 7)), 7)
-    assert.equal(await inTimer(() => client.election('leader').run(() => 'led', { within })), 'led')
+    for (const [style, run] of Object.entries(styles)) {
+      assert.equal(await run(() => client.withLock('stock', () => 'taken')), 'taken', style)
+      assert.equal(await run(() => client.runOnce(style, { keep: 1_000 }, () => 7)), 7, style)
+      assert.equal(await run(() => client.election('leader').run(() => 'led')), 'led', style)
+    }
+    afterwards = ended.promise.then(() => client.acquire('stock'))
   })
+  ended.resolve()
+  await fails(afterwards, 'QUORLOCK_CLOSED')
+  await keepsDraining.release()
   await closing
+})
+
+test('a drain admits the holder of a bare lease if it passes that lease, and otherwise says so', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const within = await client.acquire('order')
+  const closing = client.close({ drain: 60_000 })
+  assert.match((await fails(client.acquire('stock'), 'QUORLOCK_CLOSED')).message, /`within`/)
+  assert.equal(await client.withLock('stock', { within }, () => 'taken'), 'taken')
+  assert.equal(await client.runOnce('mail', { keep: 1_000, within }, () => 7), 7)
+  assert.equal(await client.election('leader').run(() => 'led', { within }), 'led')
+  await within.release()
+  await closing
+})
+
+test('a timer that outlives its function keeps neither the lease nor the client', async (t) => {
+  const bed = await testbed(t)
+  const service = async (connect) => {
+    const lock = async (client) => [new WeakRef(client), await client.withLock('job', startTimer)]
+    const references = await lock(connect())
+    while (references.some((reference) => reference.deref())) {
+      await new Promise((resolve) => setTimeout(resolve, 10))
+      global.gc()
+    }
+    console.log('collected')
+    process.exit()
+
+    function startTimer(lease) {
+      setInterval(Date.now, 60_000)
+      return new WeakRef(lease)
+    }
+  }
+  await new Child(t, bed.urls[0], service, { flags: ['--expose-gc'] }).line('collected')
 })
 
 test("leaving the client's block waits for a running drain", async (t) => {
