@@ -2,7 +2,7 @@
 // What a value is replaced with, as the parts that the native half takes.
 const { isAnyArrayBuffer, isUint8Array } = require('node:util').types
 const { invalid } = require('./error.js')
-const { check, is } = require('./options.js')
+const { check, checkReadable, is } = require('./options.js')
 
 // A value to store, with an integer in decimal.
 function stored(parameter, value) {
@@ -41,7 +41,7 @@ function contentOf(kind, items) {
   if ((whole && kind !== 'string') || !(iterable || (pairs && object))) {
     throw invalid('items', items, `must be an iterable${pairs ? ', a Map or an object' : ''}`)
   }
-  return { items: iterable ? items : Object.entries(items), parts: parts[kind] }
+  return { items: iterable ? items : Object.entries(checkReadable('items', items)), parts: parts[kind] }
 }
 
 module.exports = { contentOf, stored }

@@ -12,11 +12,14 @@ const isConnection = (value) => value instanceof Duplex && value.writable && val
 function kindOfWork(value) {
   if (isGeneratorObject(value)) return 'generator'
   if (typeof value !== 'object' || value === null) return undefined
+  const tag = Reflect.get(value, Symbol.toStringTag)
+  // `map`, `filter` and the other helpers of an iterator run their callbacks only when the result is consumed.
+  if (tag === 'Iterator Helper') return 'iterator'
   // A connection, a Redux store and a BehaviorSubject are ordinary values.
   if (isConnection(value) || 'getState' in value || 'getValue' in value) return undefined
   if (value instanceof Readable) return value.readable ? 'stream' : undefined
   // `instanceof` would load Node's web streams in every program.
-  if (Reflect.get(value, Symbol.toStringTag) === 'ReadableStream') return isReadable(/** @type {Readable} */ (value)) ? 'stream' : undefined
+  if (tag === 'ReadableStream') return isReadable(/** @type {Readable} */ (value)) ? 'stream' : undefined
   // RxJS uses the symbol only if a polyfill defines it.
   const observable = Reflect.get(Symbol, 'observable') ?? '@@observable'
   return observable in value ? 'observable' : undefined

@@ -38,9 +38,10 @@ test('a piped stream and a web stream are unfinished work', async (t) => {
 test('unfinished work is refused, unless it is inside an object', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
   const observable = { '@@observable'() {} }
-  const values = [[1], { ...observable, getState() {} }, { ...observable, getValue() {} }, new PassThrough(), rows, { rows: rows() }]
+  const values = [[1], new Set().values(), { ...observable, getState() {} }, { ...observable, getValue() {} }, new PassThrough(), rows, { rows: rows() }]
   for (const run of runners(client)) {
-    for (const [kind, work] of Object.entries({ generator: rows(), observable, stream: Readable.from(rows()) })) {
+    const iterator = ['a'].values().map(assert.fail)
+    for (const [kind, work] of Object.entries({ generator: rows(), iterator, observable, stream: Readable.from(rows()) })) {
       await assert.rejects(run(async () => work), refusal(kind))
     }
     for (const value of values) assert.equal(await run(async () => value), value)
@@ -54,6 +55,7 @@ test('a job that returns a stream is done, and one that returns a function is no
   const at = new Date()
   for (const run of [(body) => once.run(body), (body) => scheduled.run(body, { at })]) {
     await assert.rejects(run(() => rows), refusal('function'))
+    await assert.rejects(run(() => ['a'].values().filter(assert.fail)), refusal('iterator'))
     await assert.rejects(run(() => Readable.from(rows())), refusal('stream'))
   }
   await assert.rejects(once.run(assert.fail), { code: 'QUORLOCK_INVALID', message: /has already run/ })

@@ -24,6 +24,7 @@ const values = {
   asyncGenerator: () => (async function* () { yield 'a' })(),
   Map: () => new Map([['ttl', 1]]),
   Set: () => new Set(['a']),
+  duration: () => Temporal.Duration.from({ seconds: 5 }),
   'string[]': () => ['a'],
   'promise[]': () => [Promise.resolve('a')],
   object: () => ({ a: 1 }),
@@ -37,7 +38,7 @@ const values = {
 }
 
 // What these have is not in their properties, so they look like an object without options.
-const OPAQUE = ['promise', 'thenable', 'generator', 'iterator', 'asyncGenerator', 'Map', 'Set']
+const OPAQUE = ['promise', 'thenable', 'generator', 'iterator', 'asyncGenerator', 'Map', 'Set', 'duration']
 
 function wrongFor(type) {
   if (type === 'any') return []
