@@ -95,8 +95,8 @@ export interface TryLockOptions {
    * A lease that the calling work holds. If it holds this lock, the call enters immediately with the same fencing token, and the
    * last lease to end releases the lock. Otherwise it is an ordinary acquire, which a closing client still admits.
    *
-   * Calls that pass the same lease do not exclude each other. A lost lease rejects with QUORLOCK_LOST, and a released one with
-   * QUORLOCK_INVALID.
+   * Calls that pass the same lease do not exclude each other, so await them one at a time, not with `Promise.all`. A lost lease
+   * rejects with QUORLOCK_LOST, and a released one with QUORLOCK_INVALID.
    */
   within?: Lease | null | undefined
 }
@@ -174,6 +174,7 @@ export class Client implements AsyncDisposable {
    * neither.
    * @param redis A plain, cluster or sentinel client, or several plain clients for a quorum.
    * @param options They take precedence over the copied settings. If `redis` has a `keyPrefix`, you must set `prefix`.
+   * With `exactKeys`, pass `redis.duplicate({ keyPrefix: '' })` instead, and add the prefix to each name.
    * @throws {QuorlockError} QUORLOCK_INVALID if `redis` is a mock, or has a setting that quorlock cannot apply. The message names it.
    */
   static fromRedis(redis: object | readonly object[], options?: ClientOptions): Client
@@ -209,6 +210,8 @@ export class Client implements AsyncDisposable {
    * @returns The result of `body`.
    * @throws {QuorlockError} QUORLOCK_LOST if the lease was lost before `body` ended. The error's `result` is the result of
    * `body`.
+   * @throws {QuorlockError} QUORLOCK_INVALID if `body` returns a generator, iterator helper, stream or observable, which would run
+   * after the release. Finish it in `body`, or return it inside an object.
    * @throws {QuorlockError} QUORLOCK_BUSY if `wait` expires, and the other errors of {@link Client.acquire}.
    */
   withLock<T>(name: string, body: (lease: Lease) => T | PromiseLike<T>, options?: WithLockOptions): Promise<T>
@@ -378,9 +381,10 @@ export class Client implements AsyncDisposable {
   /**
    * Shuts the client down gracefully.
    *
-   * Waiting and new acquires reject with QUORLOCK_CLOSED, unless they pass a held lease as `within`. Holders have up to `drain` to
-   * release their leases. Leases that are still held after that are reported as lost, and are no longer renewed. Their work
-   * may still be running, so this frees no lock. Each stays taken until it is released, the process exits or its TTL expires.
+   * Waiting and new acquires reject with QUORLOCK_CLOSED, unless they come from a function that still runs under a lease, such as that
+   * of `withLock`, or pass a held lease as `within`. The timers and callbacks that such a function has started count as part of it.
+   * Holders have up to `drain` to release their leases. Leases that are still held after that are reported as lost, and are no longer
+   * renewed. Their work may still be running, so this frees no lock. Each stays taken until it is released, the process exits or its TTL expires.
    *
    * On Windows, the exit releases nothing if an `exit` listener or an `uncaughtException` handler throws.
    */

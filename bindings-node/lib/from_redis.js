@@ -24,7 +24,7 @@ function fromRedis(redis, options) {
   const login = ['credentials', 'password', 'passwordFile'].some((name) => name in own) ? { password: undefined, provider: undefined } : {}
   const all = (Array.isArray(redis) ? redis : [redis]).map((client) => ({ ...read(client), ...login }))
   if (all.some(({ keyPrefix }) => keyPrefix)) {
-    if (own.exactKeys) throw refuse('keyPrefix does not apply with exactKeys; pass a URL, and add the prefix to each name')
+    if (own.exactKeys) throw refuse("keyPrefix does not apply with exactKeys; add the prefix to each name, and pass duplicate({ keyPrefix: '' }) or a URL")
     if (own.prefix === undefined) throw refuse("keyPrefix does not apply to quorlock's keys; set the option prefix, such as 'app:lock:'")
   }
   return [all.map(urlOf), { ...optionsOf(all), ...own }]

@@ -22,7 +22,7 @@ const options = new Map(
     host: USE_URL,
     port: USE_URL,
     db: USE_URL,
-    reentrant: 'pass the outer lease as `within`',
+    reentrant: 'pass the outer lease as `within`; such calls do not take turns, so await them one at a time, not with Promise.all',
     within: 'pass it to the call that acquires, such as withLock(), campaign() or run()',
   }),
 )

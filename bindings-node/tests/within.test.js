@@ -41,5 +41,5 @@ test('an imitation of a lease is refused as within', async (t) => {
 
 test('reentrant is refused, because ignoring it would deadlock', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
-  await assert.rejects(client.withLock('job', { reentrant: true }, assert.fail), { code: 'QUORLOCK_INVALID', message: /`within`/ })
+  await assert.rejects(client.withLock('job', { reentrant: true }, assert.fail), { code: 'QUORLOCK_INVALID', message: /`within`.* one at a time/ })
 })
