@@ -2,7 +2,7 @@
 
 use crate::lease::Lease;
 use crate::port::{Attempt, Port};
-use napi::bindgen_prelude::Null;
+use napi::bindgen_prelude::{External, Null};
 use napi_derive::napi;
 use quorlock::bridge;
 use std::time::Duration;
@@ -15,12 +15,14 @@ pub struct PlainLock {
 }
 
 /// The result of an acquire.
-#[napi(object)]
+#[napi(object, object_from_js = false)]
 pub struct Grant {
     pub token: String,
     pub fence: f64,
     /// Milliseconds.
     pub remaining: f64,
+    /// Until this is garbage-collected, the lock is restored after a restart or a failover.
+    pub watch: Option<External<bridge::PlainWatch>>,
 }
 
 #[napi]
@@ -34,6 +36,7 @@ impl PlainLock {
                 token: String::from_utf8_lossy(&grant.token).into_owned(),
                 fence: grant.fence as f64,
                 remaining: grant.keep().as_millis() as f64,
+                watch: grant.watch().map(External::new),
             }
         })
     }

@@ -4,7 +4,7 @@ use crate::call::Call;
 use crate::convert;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use quorlock::bridge;
+use quorlock::bridge::{self, TtlChange};
 use std::time::Duration;
 
 /// A lock that is held by a token.
@@ -15,9 +15,16 @@ pub struct PlainLock(pub bridge::PlainLock);
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Grant(bridge::Grant);
 
-/// A running `with` block, whose lock is restored after a restart or a failover.
+/// While it lives, its lock is restored after a restart or a failover.
 #[pyclass(frozen, module = "quorlock._quorlock")]
-pub struct PlainBlock(bridge::PlainBlock);
+pub struct PlainWatch(bridge::PlainWatch);
+
+impl PlainLock {
+    fn change_ttl(&self, token: Vec<u8>, change: TtlChange) -> Call {
+        let lock = self.0.clone();
+        Call::new(async move { lock.change_ttl(token, change).await }, |py, _| Ok(py.None()))
+    }
+}
 
 #[pymethods]
 impl PlainLock {
@@ -29,6 +36,14 @@ impl PlainLock {
         let lock = self.0.clone();
         let acquire = async move { lock.acquire(token, ttl_ms.map(Duration::from_millis)).await };
         Call::new(acquire, |py, grant| Grant(grant).into_py_any(py))
+    }
+
+    fn extend(&self, token: Vec<u8>, ms: i64, replaces: bool) -> Call {
+        self.change_ttl(token, if replaces { TtlChange::Replace(ms) } else { TtlChange::Add(ms) })
+    }
+
+    fn reacquire(&self, token: Vec<u8>, ttl_ms: i64) -> Call {
+        self.change_ttl(token, TtlChange::Set(ttl_ms))
     }
 
     fn release(&self, token: Vec<u8>) -> Call {
@@ -50,17 +65,13 @@ impl Grant {
         (&self.0.token, self.0.fence)
     }
 
-    fn enter_block(&self) -> Option<PlainBlock> {
-        self.0.enter_block().map(PlainBlock)
+    fn watch(&self) -> Option<PlainWatch> {
+        self.0.watch().map(PlainWatch)
     }
 }
 
 #[pymethods]
-impl PlainBlock {
-    fn extended(&self, ms: u64, replaces: bool) {
-        self.0.extended(Duration::from_millis(ms), replaces);
-    }
-
+impl PlainWatch {
     fn check(&self) -> Call {
         let check = self.0.check();
         let check = async move {

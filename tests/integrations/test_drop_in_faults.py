@@ -74,7 +74,7 @@ def prepare(stack, url, name, library, lock_class, call):
 
     client = connect(library, url)
     if call == "extend":
-        # Both sides run redis-py's own code, so its random delays must not decide the comparison.
+        # The random delays of redis-py's retries must not decide the comparison.
         client.set_retry(library.retry.Retry(redis.backoff.ConstantBackoff(1), 10))
     stack.callback(lambda: resolve(client.connection_pool.disconnect()))
     lock = lock_class(client, name, TTL, blocking=False, thread_local=False)
@@ -141,9 +141,6 @@ def test_the_drop_ins_survive_what_the_originals_survive(fault, bed, start, stac
     if fault == "long outage":
         assert [row for row, (theirs, ours) in table.items() if (theirs == "ok") != (ours == "ok") or ours == "False"] == []
         return
-    # redis-py's asyncio client keeps retrying the old primary, and the drop-in inherits its `extend`.
-    if fault == "failover" and table["redis-py asyncio/extend"][0] != "ok":
-        del table["redis-py asyncio/extend"]
     assert [row for row, (_, ours) in table.items() if ours != "ok"] == []
     assert any(theirs == "ok" for theirs, _ in table.values())
     observer = connect(redis, address)

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quorlock::ErrorKind::{Busy, Lost, Unavailable};
-use quorlock::bridge::{Grant, PlainLock};
+use quorlock::bridge::{Grant, PlainLock, TtlChange};
 use quorlock::{Result, Wait};
 use quorlock_sim::case::*;
 use std::time::Duration;
@@ -284,38 +284,92 @@ fn the_release_of_a_chosen_token_is_retried_only_while_the_caller_waits() {
 }
 
 #[test]
-fn only_a_running_block_gets_its_lock_back_after_a_restart_for_the_rest_of_its_ttl() {
+fn only_a_watched_lock_returns_after_a_restart_for_the_rest_of_its_ttl() {
     case(Single, async || {
         let (client, _) = worker(NO_WAIT).await;
-        let acquire = async |name| {
-            let lock = PlainLock::new(&client, vec![name], Some(NO_WAIT), ms(100)).unwrap();
-            keep(lock.acquire(None, Some(secs(20))).await)
+        let acquire = async |names: &[&str], change| {
+            let lock = PlainLock::new(&client, names.to_vec(), Some(NO_WAIT), ms(100)).unwrap();
+            let grant = keep(lock.acquire(None, Some(secs(20))).await);
+            let watch = grant.watch().unwrap();
+            lock.change_ttl(grant.token.clone(), change).await.unwrap();
+            watch
         };
-        let (_bare, running) = (acquire("bare").await, acquire("running").await.enter_block());
-        let (left, short) =
-            (acquire("left").await.enter_block().unwrap(), acquire("short").await.enter_block().unwrap());
-        let longer = acquire("longer").await.enter_block().unwrap();
-        drop(left);
-        short.extended(secs(1), true);
-        longer.extended(secs(10), false);
-        advance(secs(5)).await;
+        drop(acquire(&["dropped"], TtlChange::Add(0)).await);
+        let _short = acquire(&["short"], TtlChange::Replace(1_000)).await;
+        let _longer = acquire(&["longer"], TtlChange::Add(10_000)).await;
+        let _both = acquire(&["first", "second"], TtlChange::Set(20_000)).await;
+        // The first periodic check must not forget any of the last three.
+        advance(secs(15)).await;
         server(0).restart_empty();
-        takes(0..=200, until(|| server(0).has("running") && server(0).has("longer"))).await;
-        assert_within(14_700..=15_000, server(0).ttl("running"));
-        assert_within(24_700..=25_000, server(0).ttl("longer"));
+        takes(0..=200, until(|| ["longer", "first", "second"].iter().all(|key| server(0).has(key)))).await;
+        assert_within(4_700..=5_000, server(0).ttl("second"));
+        assert_within(14_700..=15_000, server(0).ttl("longer"));
         advance(secs(3)).await;
-        assert_eq!(["bare", "left", "short"].map(|key| server(0).has(key)), [false; 3]);
-        drop(running);
+        assert_eq!(["dropped", "short"].map(|key| server(0).has(key)), [false; 2]);
     });
 }
 
 #[test]
-fn a_block_that_ends_during_its_restore_leaves_no_lock() {
+fn an_extension_that_a_restart_has_undone_is_repeated() {
+    case(Single, async || {
+        let (_client, lock) = worker(NO_WAIT).await;
+        let grant = keep(lock.acquire(None, Some(secs(20))).await);
+        let _watch = grant.watch();
+        advance(secs(2)).await;
+        server(0).stall_copies(secs(5));
+        lock.change_ttl(grant.token.clone(), TtlChange::Add(60_000)).await.unwrap();
+        server(0).restart_from_snapshot();
+        advance(secs(1)).await;
+        assert_within(76_900..=77_000, server(0).ttl("a"));
+    });
+}
+
+#[test]
+fn an_addition_whose_reply_was_lost_counts_once() {
+    for is_watched in [true, false] {
+        case(Single, async || {
+            let (client, lock) = worker(NO_WAIT).await;
+            let grant = keep(lock.acquire(None, Some(secs(20))).await);
+            let (start, _watch) = (tokio::time::Instant::now(), is_watched.then(|| grant.watch()));
+            let add = |ms| {
+                let (lock, token) = (lock.clone(), grant.token.clone());
+                client.spawn(async move { lock.change_ttl(token, TtlChange::Add(ms)).await })
+            };
+            // This loads the script.
+            add(0).await.unwrap();
+            let added = add(60_000);
+            // Without a watch, the TTL is read first.
+            advance(ms(if is_watched { 0 } else { 2 })).await;
+            client.lose_replies();
+            takes(1_000..=7_000, added).await.unwrap();
+            assert_within(79_950..=80_050, server(0).ttl("a") + start.elapsed());
+        });
+    }
+}
+
+#[test]
+fn a_watch_that_is_dropped_during_its_restore_frees_no_lock() {
+    for delay in 0..40 {
+        case(Single, async || {
+            let (_client, lock) = worker(NO_WAIT).await;
+            let watch = keep(lock.acquire(None, Some(secs(60))).await).watch();
+            advance(secs(2)).await;
+            server(0).restart_from_snapshot();
+            advance(ms(delay)).await;
+            drop(watch);
+            advance(secs(5)).await;
+            assert!(server(0).has("a"), "the lock is freed after {delay} ms");
+        });
+    }
+}
+
+#[test]
+fn a_release_during_its_restore_leaves_no_lock() {
     for delay in 0..40 {
         case(Single, async || {
             let (_client, lock) = worker(NO_WAIT).await;
             let grant = keep(lock.acquire(None, None).await);
-            let _block = grant.enter_block().unwrap();
+            let _watch = grant.watch().unwrap();
             server(0).restart_empty();
             advance(ms(delay)).await;
             drop(lock.release(grant.token.clone()).await);
@@ -326,10 +380,10 @@ fn a_block_that_ends_during_its_restore_leaves_no_lock() {
 }
 
 #[test]
-fn a_block_does_not_get_back_a_lock_that_was_deleted_without_a_restart() {
+fn a_watch_does_not_bring_back_a_lock_that_was_deleted_without_a_restart() {
     case(Single, async || {
         let (client, lock) = worker(NO_WAIT).await;
-        let _block = keep(lock.acquire(None, Some(secs(60))).await).enter_block();
+        let _watch = keep(lock.acquire(None, Some(secs(60))).await).watch();
         server(0).restart_empty();
         until(|| server(0).has("a")).await;
         server(0).delete("a");
@@ -343,16 +397,16 @@ fn a_block_does_not_get_back_a_lock_that_was_deleted_without_a_restart() {
 fn a_restart_does_not_bring_back_a_lock_that_was_gone_10_s_earlier() {
     case(Single, async || {
         let (_client, lock) = worker(NO_WAIT).await;
-        // The checks start again after a time without blocks.
+        // The checks start again after a time without watches.
         for _ in 0..2 {
-            let block = keep(lock.acquire(None, Some(secs(600))).await).enter_block();
+            let watch = keep(lock.acquire(None, Some(secs(600))).await).watch();
             advance(secs(25)).await;
             server(0).delete("a");
             advance(secs(10)).await;
             server(0).restart_empty();
             advance(secs(5)).await;
             assert!(!server(0).has("a"));
-            drop(block);
+            drop(watch);
             assert_no_more_requests().await;
         }
     });
@@ -363,21 +417,21 @@ fn a_check_forgets_a_deleted_lock_but_not_one_that_a_restart_has_lost() {
     case(Single, async || {
         let (client, lock) = worker(NO_WAIT).await;
         let grant = keep(lock.acquire(None, Some(secs(600))).await);
-        let (block, other) = (grant.enter_block().unwrap(), PlainLock::new(&client, vec!["b"], None, ms(100)).unwrap());
+        let (watch, other) = (grant.watch().unwrap(), PlainLock::new(&client, vec!["b"], None, ms(100)).unwrap());
         assert_fails(Lost, other.release(grant.token.clone()).await);
         for delay in 0..20 {
             server(0).restart_empty();
             advance(ms(delay)).await;
-            takes(0..=200, block.check()).await;
+            takes(0..=200, watch.check()).await;
             assert!(server(0).has("a"));
             advance(secs(3)).await;
         }
         server(0).stop(ms(500));
         advance(ms(100)).await;
-        takes(400..=460, block.check()).await;
+        takes(400..=460, watch.check()).await;
         advance(secs(3)).await;
         server(0).delete("a");
-        block.check().await;
+        watch.check().await;
         server(0).restart_empty();
         advance(secs(5)).await;
         assert!(!server(0).has("a"));

@@ -4,8 +4,11 @@
     with Lock(r, "orders:42", timeout=10) as lock:  # or r.lock("orders:42", timeout=10, lock_class=Lock)
         database.write(row, fence=lock.fence)
 
-They subclass the originals and use the same Redis key and token format. Only acquiring and releasing differ, and a
-lock is restored after a restart or a failover while its `with` block runs.
+They subclass the originals and use the same Redis key, so the two exclude each other. A generated token has 73
+characters, and is no UUID. Acquiring, extending and releasing go through quorlock's own connection.
+
+A lock with a `timeout` is restored after a restart or a failover for as long as its object lives, and one without a
+`timeout` while its `with` block runs. A lock with a custom `token` is never restored.
 """
 
 import contextlib
@@ -27,6 +30,19 @@ from ._connection import YEAR, client_of, client_of_async, outage_of
 from ._valkey import adapt, for_both_libraries
 
 __all__ = ["AsyncLock", "Lock", "Redis"]
+
+MIN_RELEASE_RETRY = 1.0
+"""The seconds for which a release is retried even if the program's client has no retries."""
+
+MIN_EXTEND_RETRY = 5.0
+"""The same for an extension, which must outlast a planned failover: the old primary's answer would be worthless."""
+
+
+def _milliseconds(parameter: str, seconds: float) -> int:
+    ms = int(seconds * 1000)
+    if abs(ms) >= 1000 * 2**53:
+        raise InvalidArgumentError(f"{parameter} = {seconds!r}: must be fewer than 2**53 seconds")
+    return ms
 
 
 class _Ours:
@@ -67,29 +83,46 @@ class _Ours:
         ttl_ms = math.floor(self.timeout * 1000) if self.timeout else None
         return self._plain(client, wait, sleep).acquire(None if token is None else self._bytes(token), ttl_ms)
 
-    def _enter_block(self) -> None:
-        """From now on until its release, the lock is restored after a restart or a failover."""
-        if (grant := getattr(self.local, "grant", None)) is not None:
-            self.local.grant, self.local.block = None, grant.enter_block()
+    def _record(self, grant: _quorlock.Grant, *, is_chosen: bool) -> None:
+        self.local.acquired_with = (self.local.token, is_chosen)
+        # Another process may release the lock by its token. Restored after that, a lock without a timeout would stay forever.
+        self.local.watch = grant.watch() if self.timeout else None
+        self.local.unwatched = None if self.timeout else grant
 
-    def _extended(self, seconds: float, replaces: bool) -> None:
-        if (block := getattr(self.local, "block", None)) is not None:
-            block.extended(max(int(seconds * 1000), 0), bool(replaces))
+    def _enter_block(self) -> None:
+        """Watch a lock without a timeout too, because the block's end releases it."""
+        if (grant := getattr(self.local, "unwatched", None)) is not None:
+            self.local.unwatched, self.local.watch = None, grant.watch()
+
+    def _watch(self) -> _quorlock.PlainWatch | None:
+        return getattr(self.local, "watch", None) if self.local.token is not None else None
+
+    def _has_own_script(self, name: str) -> bool:
+        """Return whether the program has replaced this script of redis-py. RedBeat does, so that `extend` sets the TTL."""
+        script = getattr(getattr(self, f"lua_{name}"), "script", None)
+        return bool(script != getattr(Lock, f"LUA_{name.upper()}_SCRIPT"))
+
+    def _extend(self, client: BaseClient, seconds: float, replaces: bool) -> _quorlock.Call[None]:
+        ms = _milliseconds("additional_time", seconds)
+        return self._plain(client, MIN_EXTEND_RETRY, 1).extend(self._bytes(self.local.token), ms, bool(replaces))
+
+    def _set_ttl(self, client: BaseClient, ms: int) -> _quorlock.Call[None]:
+        return self._plain(client, MIN_EXTEND_RETRY, 1).reacquire(self._bytes(self.local.token), ms)
 
     def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
-        self.local.grant = self.local.block = None
-        plain, token = self._plain(client, 1, 1), self._bytes(token)  # retries for at least 1 s
+        self.local.unwatched = None
+        plain, token = self._plain(client, MIN_RELEASE_RETRY, 1), self._bytes(token)
         acquired_with, is_chosen = getattr(self.local, "acquired_with", (None, True))
         if token != acquired_with:
             return plain.release_chosen(token, None)
         return plain.release_chosen(token, self.local.fence) if is_chosen else plain.release(token)
 
     @contextlib.contextmanager
-    def _their_errors(self) -> Iterator[None]:
+    def _their_errors(self, action: str) -> Iterator[None]:
         try:
             yield
         except LockLostError as error:
-            lost = exceptions.LockNotOwnedError("Cannot release a lock that's no longer owned")
+            lost = exceptions.LockNotOwnedError(f"Cannot {action} a lock that's no longer owned")
             lost.lock_name = self.name
             raise lost from error
         except QuorlockError as error:
@@ -102,8 +135,12 @@ class Lock(_Ours, redis.lock.Lock):
 
     A failed release is retried in the background. With a custom `token`, it is retried only while you wait, and raises
     `LockNotOwnedError` if this library has granted the lock again meanwhile. If the process dies during the extra round
-    trip of a custom `token` or of a missing or short `timeout`, the lock lasts 30 s at most. `extend` and `reacquire`
-    do not retry error replies such as `OOM`. With valkey-py, each error is an instance of both libraries' classes.
+    trip of a custom `token` or of a missing or short `timeout`, the lock lasts 30 s at most. With valkey-py, each error
+    is an instance of both libraries' classes.
+
+    `extend` and `reacquire` wait for replicas, and retry an outage for at least 5 s. As in redis-py 8.2, they change
+    nothing if the resulting TTL is not positive. If you have replaced their script, it runs on your client, and
+    quorlock then repeats the TTL that it has set.
     """
 
     def register_scripts(self) -> None:
@@ -119,46 +156,53 @@ class Lock(_Ours, redis.lock.Lock):
     def acquire(
         self, sleep: float | None = None, blocking: bool | None = None, blocking_timeout: float | None = None, token: str | bytes | None = None
     ) -> bool:
-        with self._their_errors():
+        with self._their_errors("acquire"):
             try:
                 self.local.client = client = client_of(self.redis, self.name)
                 grant = self._acquire(client, sleep, blocking, blocking_timeout, token).wait()
             except (LockBusyError, LockLostError):
                 return False
         self.local.token, self.local.fence = grant.kept
-        self.local.acquired_with, self.local.grant = (self.local.token, token is not None), grant
+        self._record(grant, is_chosen=token is not None)
         return True
 
     def owned(self) -> bool:
-        return super().owned() or (self._check_block() and super().owned())
-
-    def _check_block(self) -> bool:
-        """The program has found its lock missing, perhaps just after a restart. Returns whether it may be back now."""
-        if (block := getattr(self.local, "block", None)) is not None:
-            block.check().wait()
-        return block is not None
-
-    def _retrying(self, extend: Callable[[], Literal[True]]) -> Literal[True]:
-        try:
-            return extend()
-        except exceptions.LockNotOwnedError:
-            if not self._check_block():
-                raise
-        return extend()
+        if super().owned():
+            return True
+        if (watch := self._watch()) is None:
+            return False
+        # The server may have just restarted.
+        watch.check().wait()
+        return super().owned()
 
     def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
-        extended = self._retrying(partial(super().do_extend, additional_time, replace_ttl))
-        self._extended(additional_time, replace_ttl)
-        return extended
+        with self._their_errors("extend"):
+            if self._has_own_script("extend"):
+                self._run_own_script(partial(super().do_extend, additional_time, replace_ttl))
+            else:
+                self._extend(self._our_client(), additional_time, replace_ttl).wait()
+        return True
 
     def do_reacquire(self) -> Literal[True]:
-        extended = self._retrying(super().do_reacquire)
-        self._extended(self.timeout, True)
-        return extended
+        with self._their_errors("reacquire"):
+            if self._has_own_script("reacquire"):
+                self._run_own_script(super().do_reacquire)
+            else:
+                self._set_ttl(self._our_client(), _milliseconds("timeout", self.timeout)).wait()
+        return True
+
+    def _run_own_script(self, run_script: Callable[[], object]) -> None:
+        """The program's connection may lead to a restarted server or a former primary, so the core repeats the result."""
+        self.owned()
+        run_script()
+        self._set_ttl(self._our_client(), self.redis.pttl(self.name)).wait()
 
     def do_release(self, expected_token: str | bytes) -> None:
-        with self._their_errors():
-            self._release(getattr(self.local, "client", None) or client_of(self.redis, self.name), expected_token).wait()
+        with self._their_errors("release"):
+            self._release(self._our_client(), expected_token).wait()
+
+    def _our_client(self) -> BaseClient:
+        return getattr(self.local, "client", None) or client_of(self.redis, self.name)
 
 
 class AsyncLock(_Ours, redis.asyncio.lock.Lock):
@@ -177,46 +221,51 @@ class AsyncLock(_Ours, redis.asyncio.lock.Lock):
     async def acquire(
         self, blocking: bool | None = None, blocking_timeout: float | None = None, token: str | bytes | None = None, *, sleep: float | None = None
     ) -> bool:
-        with self._their_errors():
+        with self._their_errors("acquire"):
             try:
                 self.local.client = client = await client_of_async(self.redis, self.name)
                 grant = await run(self._acquire(client, sleep, blocking, blocking_timeout, token))
             except (LockBusyError, LockLostError):
                 return False
         self.local.token, self.local.fence = grant.kept
-        self.local.acquired_with, self.local.grant = (self.local.token, token is not None), grant
+        self._record(grant, is_chosen=token is not None)
         return True
 
     async def owned(self) -> bool:
-        return await super().owned() or (await self._check_block() and await super().owned())
-
-    async def _check_block(self) -> bool:
-        if (block := getattr(self.local, "block", None)) is not None:
-            await run(block.check())
-        return block is not None
-
-    async def _retrying(self, extend: Callable[[], Awaitable[Literal[True]]]) -> Literal[True]:
-        try:
-            return await extend()
-        except exceptions.LockNotOwnedError:
-            if not await self._check_block():
-                raise
-        return await extend()
+        if await super().owned():
+            return True
+        if (watch := self._watch()) is None:
+            return False
+        await run(watch.check())
+        return await super().owned()
 
     async def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
-        extended = await self._retrying(partial(super().do_extend, additional_time, replace_ttl))
-        self._extended(additional_time, replace_ttl)
-        return extended
+        with self._their_errors("extend"):
+            if self._has_own_script("extend"):
+                await self._run_own_script(partial(super().do_extend, additional_time, replace_ttl))
+            else:
+                await run(self._extend(await self._our_client(), additional_time, replace_ttl))
+        return True
 
     async def do_reacquire(self) -> Literal[True]:
-        extended = await self._retrying(super().do_reacquire)
-        self._extended(self.timeout, True)
-        return extended
+        with self._their_errors("reacquire"):
+            if self._has_own_script("reacquire"):
+                await self._run_own_script(super().do_reacquire)
+            else:
+                await run(self._set_ttl(await self._our_client(), _milliseconds("timeout", self.timeout)))
+        return True
+
+    async def _run_own_script(self, run_script: Callable[[], Awaitable[object]]) -> None:
+        await self.owned()
+        await run_script()
+        await run(self._set_ttl(await self._our_client(), await self.redis.pttl(self.name)))
 
     async def do_release(self, expected_token: str | bytes) -> None:
-        with self._their_errors():
-            client = getattr(self.local, "client", None) or await client_of_async(self.redis, self.name)
-            await run(self._release(client, expected_token))
+        with self._their_errors("release"):
+            await run(self._release(await self._our_client(), expected_token))
+
+    async def _our_client(self) -> BaseClient:
+        return getattr(self.local, "client", None) or await client_of_async(self.redis, self.name)
 
 
 class Redis(redis.Redis):

@@ -6,6 +6,9 @@
 //! A token that the caller chooses may also be that of the next holder. So it appears only in rewrites from and to a generated token,
 //! which name their grant by its fence. Everything else, and every retry in the background, uses the generated token.
 
+mod extend;
+pub(crate) mod watching;
+
 use crate::backend::binary_key;
 use crate::backend::capability::Capability;
 use crate::backend::interface::{Backend, using};
@@ -19,10 +22,11 @@ use crate::lease::client_state::{AcquireGuard, ClientState};
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::{Event, LastRequest};
+use crate::lease::plain_watches::WatchId;
 use crate::lease::rollback::{TentativeToken, release_in_background};
 use crate::limits::MAX_NAMES;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, MAX_NAME_BYTES, Wait};
-use crate::primitives::{lock::Lock, plain_block::PlainBlock};
+use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::{INITIAL_BACKOFF, NO_WAIT, Retry};
 use crate::quorum::votes::{self, Verdict};
@@ -206,30 +210,6 @@ impl PlainLock {
         .await
     }
 
-    /// Sets the lock to expire `ttl` from now, which may shorten it. Returns how long it is valid.
-    ///
-    /// # Errors
-    /// - [`Lost`](crate::ErrorKind::Lost): the lock is not held with this token.
-    /// - [`Unavailable`](crate::ErrorKind::Unavailable), Refused, Invalid or Closed, as for [`Lock::acquire`].
-    pub async fn extend(&self, token: Vec<u8>, ttl: Duration) -> Result<Duration> {
-        let (this, ttl) = (self.clone(), check_ttl(ttl)?);
-        self.warn_of_long_ttl(ttl);
-        let extend = |client: Arc<ClientState>| async move {
-            let (retry, mut deadline) =
-                (this.retry(&client, Duration::ZERO, MAX_REJECTION), client.clock.now() + MAX_DURATION);
-            for (_, keys) in &this.locks {
-                let request = Rewrite { keys, old: &token, new: &token, ttl: Some(ttl), fence: None, grants: true };
-                let attempt = || async {
-                    let sent = client.clock.now();
-                    rewrite(&client, request, "set the TTL of").await.map(|_| sent)
-                };
-                deadline = deadline.min(retry.run(attempt).await? + validity(&client, ttl));
-            }
-            Ok(deadline.since(client.clock.now()))
-        };
-        self.lock.handle.run(self.lock.name(), extend).await
-    }
-
     /// Warns once per process if the lock outlasts a quorum's restart guard. It has no watchdog that could confirm it in between.
     fn warn_of_long_ttl(&self, ttl: Duration) {
         static WARNED: AtomicBool = AtomicBool::new(false);
@@ -257,7 +237,7 @@ impl PlainLock {
         let (this, client) = (self.clone(), self.lock.handle.state()?.clone());
         let all = async move {
             client.left_locks.remove(str::from_utf8(&token).unwrap_or_default());
-            this.leave_block(&client, &token);
+            this.stop_watching(&client, &token);
             let (retry, ttl) = (this.retry(&client, Duration::ZERO, MAX_DURATION), this.settings.ttl);
             let requests: Vec<_> =
                 this.locks.iter().map(|(_, keys)| release(&client, keys, &token, ttl, &retry)).collect();
@@ -277,7 +257,7 @@ impl PlainLock {
     ) -> impl Future<Output = Result<()>> + Send + use<> {
         let ((caller, is_waiting), this, lock) = (watch::channel(()), self.clone(), self.lock.clone());
         let released = self.lock.handle.state().map(|client| {
-            this.leave_block(client, &token);
+            this.stop_watching(client, &token);
             // The guard keeps an exit from disconnecting between the two steps.
             let (process, client, guard) = (client.process, client.clone(), AcquireGuard::new(client.clone()));
             process.run_to_completion(Box::pin(async move {
@@ -296,8 +276,10 @@ impl PlainLock {
         }
     }
 
-    fn leave_block(&self, client: &ClientState, token: &[u8]) {
-        client.plain_blocks.leave(str::from_utf8(token).unwrap_or_default(), &self.locks[0].1);
+    fn stop_watching(&self, client: &ClientState, token: &[u8]) {
+        for (_, keys) in &self.locks {
+            client.plain_watches.before_release(&WatchId::new(token, keys));
+        }
     }
 
     /// Replaces the token with a generated one, and releases that. The lock stays taken until the first step is confirmed, so the retry
@@ -346,12 +328,6 @@ impl Grant {
         self.lease.handle(Event::Export);
         self.lease.handle(Event::LeaveToExpire);
         self.deadline.since(self.lease.first_lock().client.clock.now())
-    }
-
-    /// Starts a block that works under the lock. Returns `None` for several names or a chosen token, with which no drop-in has a block.
-    pub fn enter_block(&self) -> Option<PlainBlock> {
-        (!self.is_chosen && self.lease.locks().count() == 1)
-            .then(|| PlainBlock::enter(self.lease.first_lock(), self.ttl))
     }
 }
 
