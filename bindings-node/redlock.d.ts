@@ -51,7 +51,11 @@ declare class ExecutionError extends Error {
   readonly attempts: ExecutionResult['attempts']
 }
 
-/** A lock that is held until `expiration` by anyone who knows `value`. It is not renewed, and outlives its process. */
+/**
+ * A lock that is held until `expiration` by anyone who knows `value`. It is not renewed, and outlives its process.
+ *
+ * On a single deployment, it is restored after a restart or a failover while you keep the object that `acquire` or `extend` returned.
+ */
 declare class Lock {
   constructor(redlock: Redlock, resources: string[], value: string, attempts: ExecutionResult['attempts'], expiration: number)
   readonly redlock: Redlock
@@ -125,7 +129,7 @@ declare class Redlock4 extends Redlock4Calls {
   release: Redlock4Calls['unlock']
   /** Makes the lock expire `ttl` ms from now, and returns the same lock. */
   extend(lock: Lock4, ttl: number, callback?: Callback<Lock4>): Promise<Lock4>
-  /** Quits the ioredis clients. */
+  /** Quits the ioredis clients. An acquire that is granted afterwards releases its lock and fails. */
   quit(callback?: Callback<unknown[]>): Promise<unknown[]>
 }
 
@@ -149,7 +153,10 @@ declare class Redlock extends Redlock4Calls {
   /** Runs `routine` under the lock and returns its result. The lock is renewed even while the event loop is blocked. */
   using<T>(resources: string[], duration: number, routine: (signal: RedlockAbortSignal) => Promise<T>): Promise<T>
   using<T>(resources: string[], duration: number, settings: Partial<Settings>, routine: (signal: RedlockAbortSignal) => Promise<T>): Promise<T>
-  /** Quits the ioredis clients. The drop-in's own connections do not keep the process alive. */
+  /**
+   * Quits the ioredis clients. Once all of them are closed, an acquire that is granted releases its lock and fails, so a standby is not elected.
+   * `release` and `extend` still work. The drop-in's own connections do not keep the process alive.
+   */
   quit(): Promise<void>
 }
 

@@ -123,4 +123,13 @@ function watchRetries(clients, least, requestTimeout, giveUp) {
   return () => clearTimeout(timer)
 }
 
-module.exports = { customization, isIoredis, outageOf, patch, readIoredis, watchRetries }
+/** Whether the program has closed the client, or it has stopped reconnecting. @param {any} client @returns {Promise<boolean>} */
+async function hasEnded(client) {
+  if (client.status === 'end') return true
+  if (!client.manuallyClosing) return false
+  if (!['connecting', 'connect', 'ready'].includes(client.status)) return true
+  // The client is closing, or has connected again and kept that flag. Only a command shows which.
+  return await client.ping().then(() => false, () => true)
+}
+
+module.exports = { customization, hasEnded, isIoredis, outageOf, patch, readIoredis, watchRetries }

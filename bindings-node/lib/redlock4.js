@@ -44,10 +44,10 @@ async function acquire({ redlock, call }, resource, ttl, options) {
   // As in redlock 4, an option of 0 means the constructor's setting.
   const retryCount = options?.retryCount || redlock.settings.retryCount
   const settings = { retryCount, retryDelay: options?.retryDelay || redlock.settings.retryDelay }
-  const { token, fence, remaining } = await call(resources, settings, 'acquire', Number(ttl)).catch(
+  const { token, fence, remaining, watch } = await call(resources, settings, 'acquire', Number(ttl)).catch(
     failWith(`Exceeded ${retryCount} attempts to lock the resource "${resources}".`),
   )
-  return { resources, token, fence, expiration: Date.now() + remaining, attemptsRemaining: retryCount - 1 }
+  return { resources, token, fence, watch, expiration: Date.now() + remaining, attemptsRemaining: retryCount - 1 }
 }
 
 /** Unlike redlock 5, this updates the lock in place. @param {Core} core @param {any} lock @param {number} ttl */
