@@ -342,7 +342,8 @@ fn an_addition_whose_reply_was_lost_counts_once() {
             advance(ms(if is_watched { 0 } else { 2 })).await;
             client.lose_replies();
             takes(1_000..=7_000, added).await.unwrap();
-            assert_within(79_950..=80_050, server(0).ttl("a") + start.elapsed());
+            // The retry's TTL is computed before it waits for a new connection.
+            assert_within(79_950..=82_050, server(0).ttl("a") + start.elapsed());
         });
     }
 }
