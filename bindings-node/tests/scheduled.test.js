@@ -4,6 +4,7 @@ const assert = require('node:assert/strict')
 const { execFileSync } = require('node:child_process')
 const { EventEmitter, once } = require('node:events')
 const { hostname } = require('node:os')
+const { AsyncLocalStorage } = require('node:async_hooks')
 const test = require('node:test')
 const { runInNewContext } = require('node:vm')
 const { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } = require('@opentelemetry/sdk-trace')
@@ -186,14 +187,16 @@ test('an abort releases a lease that is already on its way to JavaScript', async
 test('a drain lets a run finish, and admits only the jobs that it starts', async (t) => {
   const [a, b] = await machines(t)
   const inTimer = (start) => new Promise((resolve) => setImmediate(() => resolve(start())))
+  const outside = AsyncLocalStorage.snapshot()
   let closing
   await a.scheduled('report').run(async ({ lease }) => {
     await a.ping()
     closing = a.close({ drain: LONG })
     const mail = a.scheduled('mail')
-    await fails(inTimer(() => mail.run(never, { at })), 'QUORLOCK_CLOSED')
-    assert.equal(await inTimer(() => mail.run(() => 'within', { at, within: lease })), 'within')
+    await fails(outside(() => mail.run(never, { at })), 'QUORLOCK_CLOSED')
+    assert.equal(await outside(() => mail.run(() => 'within', { at, within: lease })), 'within')
     assert.equal(await mail.run(() => 'awaited', { at: at + 1 }), 'awaited')
+    assert.equal(await inTimer(() => mail.run(() => 'in a timer', { at: at + 2 })), 'in a timer')
     await mail.forget()
   }, { at })
   await closing
