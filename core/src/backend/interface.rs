@@ -10,7 +10,7 @@ use crate::backend::reply::{
 };
 use crate::backend::request::{
     Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, Repair, Rewrite,
-    StoreRecord, StoreResult, Urgency,
+    SetTtl, StoreRecord, StoreResult, Urgency,
 };
 use crate::backend::subscriptions::Subscription;
 use crate::backend::traffic::Traffic;
@@ -235,6 +235,8 @@ pub(crate) trait MultiLock: Sync {
 pub(crate) trait ExactKeys {
     /// Replaces the token and the TTL.
     fn rewrite(&self, request: Rewrite<'_>) -> Response<Rewritten>;
+    /// Returns the resulting TTL, at most a year, or `None` if the token does not hold the lock.
+    fn set_ttl(&self, request: SetTtl<'_>) -> Response<Option<Duration>>;
 }
 
 /// Sends a request through a capability, or refuses it if the backend has none.

@@ -92,6 +92,38 @@ pub(crate) struct Rewrite<'a> {
     pub grants: bool,
 }
 
+/// A change of the TTL of a drop-in's lock, in milliseconds. As in redis-py, a result that is not positive changes nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TtlChange {
+    /// Sets the TTL. For every other change, a lock without expiry counts as not held.
+    Set(i64),
+    /// Replaces the TTL.
+    Replace(i64),
+    /// Adds to the TTL.
+    Add(i64),
+    /// Raises the TTL, but never shortens it.
+    AtLeast(i64),
+}
+
+impl TtlChange {
+    /// Only reads the TTL.
+    pub(crate) const NONE: TtlChange = TtlChange::Set(0);
+
+    pub(crate) fn ms(self) -> i64 {
+        let (TtlChange::Set(ms) | TtlChange::Replace(ms) | TtlChange::Add(ms) | TtlChange::AtLeast(ms)) = self;
+        ms
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct SetTtl<'a> {
+    pub keys: &'a Keys,
+    pub token: &'a [u8],
+    pub change: TtlChange,
+    /// About the TTL that results, which limits the wait for replicas. Zero means that the caller relies on no new TTL.
+    pub expected_ttl: Duration,
+}
+
 pub(crate) struct Adopt<'a> {
     /// The exported lease. The mode of its keys is that of the new token.
     pub grant: Grant<'a>,

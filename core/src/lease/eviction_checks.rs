@@ -19,7 +19,7 @@ pub(super) async fn check_all(client: Arc<ClientState>, recreate_on: Option<usiz
         let server = recreate_on.and_then(|server| client.backends[server].reconciliation());
         server.inspect(|server| server.recreate(grant));
     };
-    client.plain_blocks.check(&client).await;
+    client.plain_watches.check(&client).await;
     let leases: Vec<_> = client.leases_where(|lock| lock.held()).iter().map(Arc::downgrade).collect();
     for (number, lock) in leases.iter().enumerate() {
         if number > 0 && number % BATCH == 0 {

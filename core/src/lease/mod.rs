@@ -17,6 +17,6 @@ pub(crate) mod grant;
 pub(crate) mod handle;
 pub(crate) mod holding;
 mod observer;
-pub(crate) mod plain_blocks;
+pub(crate) mod plain_watches;
 mod registry;
 pub(crate) mod rollback;

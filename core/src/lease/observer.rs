@@ -24,8 +24,8 @@ impl Observer for ClientObserver {
     fn server_changed(&self) {
         let Some(client) = self.client() else { return };
         client.recheck.server_changed(client.clock.now());
-        if client.plain_blocks.count() > 0 {
-            client.process.spawn(async move { client.plain_blocks.check(&client).await });
+        if client.plain_watches.count() > 0 {
+            client.process.spawn(async move { client.plain_watches.check(&client).await });
         }
     }
 
@@ -35,12 +35,12 @@ impl Observer for ClientObserver {
     }
 
     fn holds_leases(&self) -> bool {
-        self.client().is_some_and(|client| client.any_lease(HeldLock::held) || client.plain_blocks.count() > 0)
+        self.client().is_some_and(|client| client.any_lease(HeldLock::held) || client.plain_watches.count() > 0)
     }
 
     fn lease_count(&self) -> u32 {
         self.client()
-            .map_or(0, |client| (client.lease_count() + client.plain_blocks.count()).try_into().unwrap_or(u32::MAX))
+            .map_or(0, |client| (client.lease_count() + client.plain_watches.count()).try_into().unwrap_or(u32::MAX))
     }
 
     fn is_waiting(&self, token: &str) -> bool {

@@ -38,6 +38,11 @@ pub(super) fn rewritten(reply: Reply) -> Decoded<Rewritten> {
     })
 }
 
+pub(super) fn new_ttl(reply: Reply) -> Decoded<Option<Duration>> {
+    let ttl = reply.unsigned(1).map_or(MAX_DURATION, Duration::from_millis).min(MAX_DURATION);
+    Ok((reply.code() == 1).then_some(ttl))
+}
+
 pub(super) fn acquire(reply: Reply) -> Decoded<AcquireReply> {
     match [0, 1, 2, 3].map(|index| reply.integer(index)) {
         [Some(fence @ MIN_FENCE..), None, ..] | [Some(1), Some(fence @ 1..), ..] => {
