@@ -113,7 +113,7 @@ impl Call {
                 if shutdown::begun_on_another_thread() {
                     Ok(())
                 } else {
-                    Python::try_attach(check_interrupts).unwrap_or(Ok(()))
+                    shutdown::reattach(check_interrupts).unwrap_or(Ok(()))
                 }
             };
             let outcome = catch_unwind(AssertUnwindSafe(|| bridge::wait(work, check)));

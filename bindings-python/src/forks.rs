@@ -37,7 +37,8 @@ pub fn fill_cells(module: &Bound<'_, PyModule>) -> PyResult<()> {
     // PyO3 looks up the module of anything that is not a bool, and converts NumPy's.
     let numpy_bool = py.get_type::<PyType>().call1(("bool", (), [("__module__", "numpy")].into_py_dict(py)?))?;
     let _ = numpy_bool.call0()?.extract::<bool>();
-    // It adds a note to the error for an argument of the wrong type.
-    let _ = module.getattr("Queue")?.call1(("not a mailbox",));
+    // It adds a note to the error for an argument of the wrong type. For a number, Python creates that error. PyO3 would attach again to
+    // create one of its own, which panics while `site` runs, because the interpreter does not count as initialized yet.
+    let _ = module.getattr("Mailbox")?.call0()?.call_method1("listen", ("not a level",));
     Ok(())
 }

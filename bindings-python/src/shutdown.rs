@@ -45,12 +45,26 @@ pub fn begun_on_another_thread() -> bool {
     begun() && FINALIZING_THREAD.load(Ordering::Acquire) != this_thread()
 }
 
-/// Parks a daemon thread forever if the interpreter has been finalized. Call it while detached.
-pub fn park_if_finalized() {
+/// Returns whether the interpreter is being finalized, or has been.
+fn is_finalizing() -> bool {
     #[allow(unsafe_code, reason = "there is no safe form")]
     // SAFETY: this function may be called at any time.
-    let initialized = unsafe { pyo3::ffi::Py_IsInitialized() } != 0;
-    while !initialized && FINALIZING_THREAD.load(Ordering::Acquire) != this_thread() {
+    let finalizing = unsafe { pyo3::ffi::Py_IsFinalizing() };
+    finalizing != 0
+}
+
+/// Runs `work` on a thread that has detached from the interpreter, unless that is being finalized.
+///
+/// `Python::try_attach` would also refuse while `site` runs, because the interpreter counts as initialized only afterwards.
+pub fn reattach<T>(work: impl FnOnce(Python<'_>) -> T) -> Option<T> {
+    #[allow(unsafe_code, reason = "there is no safe form")]
+    // SAFETY: the interpreter has already run this thread, and is not being finalized.
+    (!is_finalizing()).then(|| unsafe { Python::attach_unchecked(work) })
+}
+
+/// Parks a daemon thread forever if the interpreter has been finalized. Call it while detached.
+pub fn park_if_finalized() {
+    while is_finalizing() && FINALIZING_THREAD.load(Ordering::Acquire) != this_thread() {
         std::thread::park();
     }
 }
