@@ -31,7 +31,7 @@ pub(crate) fn holder(holder: &Holder) -> String {
         }
         _ => "an unknown program".to_owned(),
     };
-    escape::text(&who) + &holder.label.as_ref().map(|label| format!(" {label:?}")).unwrap_or_default()
+    escape::text(&who) + &holder.label.as_ref().map(|label| escape::text(&format!(" {label:?}"))).unwrap_or_default()
 }
 
 pub(crate) fn is_held(status: &Status) -> bool {
