@@ -6,7 +6,7 @@
 use crate::exit::{self, Failure};
 use crate::time;
 use clap::Args;
-use quorlock::{Client, ClientOptions, bridge::password_start};
+use quorlock::{Client, ClientOptions, Error, ErrorKind, bridge::password_start};
 use std::env::VarError;
 use std::fmt::Display;
 use std::time::Duration;
@@ -73,8 +73,21 @@ pub(crate) fn is_quiet(flags: &[ServerFlags]) -> Result<bool, Failure> {
 }
 
 #[derive(Clone)]
+struct Url {
+    text: String,
+    /// For a URL from a file, its line and the file.
+    place: Option<String>,
+}
+
+impl From<String> for Url {
+    fn from(text: String) -> Url {
+        Url { text, place: None }
+    }
+}
+
+#[derive(Clone)]
 pub(crate) struct Settings {
-    urls: Vec<String>,
+    urls: Vec<Url>,
     options: ClientOptions,
     pub quiet: bool,
 }
@@ -135,20 +148,36 @@ impl Settings {
     }
 
     pub(crate) fn observer(&self) -> quorlock::Result<Client> {
-        quorlock::bridge::observer(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
+        self.create(quorlock::bridge::observer, self.options_with(SERVER_TIMEOUT, None))
     }
 
     pub(crate) fn pinger(&self) -> quorlock::Result<Client> {
-        quorlock::bridge::pinger(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
+        self.create(quorlock::bridge::pinger, self.options_with(SERVER_TIMEOUT, None))
     }
 
     pub(crate) fn examiner(&self) -> quorlock::Result<Client> {
-        quorlock::bridge::examiner(self.urls.clone(), self.options_with(SERVER_TIMEOUT, None))
+        self.create(quorlock::bridge::examiner, self.options_with(SERVER_TIMEOUT, None))
     }
 
     /// With `--exact-keys` on ZooKeeper, the session timeout follows `ttl`.
     pub(crate) fn client_with(&self, timeout: Duration, ttl: Option<Duration>) -> quorlock::Result<Client> {
-        Client::with_options(self.urls.clone(), self.options_with(timeout, ttl))
+        self.create(Client::with_options, self.options_with(timeout, ttl))
+    }
+
+    fn create(
+        &self,
+        new: impl FnOnce(Vec<String>, ClientOptions) -> quorlock::Result<Client>,
+        options: ClientOptions,
+    ) -> quorlock::Result<Client> {
+        new(self.urls.iter().map(|url| url.text.clone()).collect(), options).map_err(|error| match error.kind() {
+            ErrorKind::Invalid => self.invalid_url_in_file().unwrap_or(error),
+            _ => error,
+        })
+    }
+
+    /// Returns an error with the file and line of an invalid URL. The client knows only its index.
+    fn invalid_url_in_file(&self) -> Option<Error> {
+        self.urls.iter().find_map(|url| self.options.check_url(url.place.as_ref()?, &url.text).err())
     }
 
     fn options_with(&self, timeout: Duration, ttl: Option<Duration>) -> ClientOptions {
@@ -187,7 +216,7 @@ impl Settings {
 
     /// Whether a server lives inside this process.
     pub(crate) fn uses_memory(&self) -> bool {
-        self.urls.iter().any(|url| url.trim_start_matches(QUOTES).to_ascii_lowercase().starts_with("memory:"))
+        self.urls.iter().any(|url| url.text.trim_start_matches(QUOTES).to_ascii_lowercase().starts_with("memory:"))
     }
 }
 
@@ -250,10 +279,10 @@ fn check_prefix(prefix: String) -> Result<String, Failure> {
     Ok(prefix)
 }
 
-fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
-    let mut urls: Vec<String> = Vec::new();
+fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<Url>, Failure> {
+    let mut urls: Vec<Url> = Vec::new();
     for flags in flags {
-        let mut new_urls = Vec::new();
+        let mut new_urls: Vec<Url> = Vec::new();
         for text in &flags.url {
             let listed = parse("--url", Some(text.clone()), urls_in)?.filter(|urls| !urls.is_empty());
             // Skipping it would shrink the quorum on this machine only.
@@ -263,7 +292,7 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
             new_urls.extend(read_urls("--url-file", clean(path))?);
         }
         // An alias may already have the URL that its user repeats after the subcommand.
-        new_urls.retain(|url| !urls.contains(url));
+        new_urls.retain(|new| urls.iter().all(|url| url.text != new.text));
         urls.extend(new_urls);
     }
     if !urls.is_empty() {
@@ -278,16 +307,21 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
     }
 }
 
-fn read_urls(setting: &str, path: &str) -> Result<Vec<String>, Failure> {
+fn read_urls(setting: &str, path: &str) -> Result<Vec<Url>, Failure> {
     let invalid = |reason: &dyn Display| usage(format_args!("{setting} = {}: {reason}", quoted(path)));
     let text =
         quorlock::bridge::read_text(path).map_err(|error| invalid(&format_args!("cannot read the file: {error}")))?;
-    let urls = text.lines().map(urls_in).collect::<Result<Vec<_>, _>>().map_err(|rule| invalid(&rule))?.concat();
+    let mut urls = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let place = format!("line {number} of {}", quoted(path));
+        let listed = urls_in(line).map_err(|rule| usage(format_args!("{place} = (not shown): {rule}")))?;
+        urls.extend(listed.into_iter().map(|url| Url { place: Some(place.clone()), ..url }));
+    }
     if urls.is_empty() { Err(invalid(&"the file contains no URL")) } else { Ok(urls) }
 }
 
 /// Splits a list of URLs, without its comments. A comment starts a line, or follows a space or a comma.
-fn urls_in(text: &str) -> Result<Vec<String>, &'static str> {
+fn urls_in(text: &str) -> Result<Vec<Url>, &'static str> {
     let mut lines = Vec::new();
     for line in text.lines() {
         let starts_comment = |at: &usize| clean(&line[..*at]).is_empty() || line[..*at].ends_with(is_separator);
@@ -301,7 +335,7 @@ fn urls_in(text: &str) -> Result<Vec<String>, &'static str> {
         }
         lines.push(line);
     }
-    Ok(split_urls(clean(&lines.join("\n"))))
+    Ok(split_urls(clean(&lines.join("\n"))).into_iter().map(Url::from).collect())
 }
 
 fn has_scheme(word: &str) -> bool {

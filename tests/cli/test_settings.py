@@ -134,6 +134,15 @@ def test_an_ambiguous_comment_is_refused(cli: Start, tmp_path: Path, line: str) 
 
 
 @with_builds("wheel")
+@pytest.mark.parametrize("line", ["tcp://:s3cret@127.0.0.1:3", "redis://:s3cret@127.0.0.1:3#was redis://127.0.0.1:4"])
+def test_an_error_in_a_url_file_names_the_file_and_the_line(cli: Start, tmp_path: Path, line: str) -> None:
+    (tmp_path / "urls").write_text(f"# the quorum\nredis://127.0.0.1:1, redis://127.0.0.1:2\n\n{line}\n")
+    for program in (cli("ping", "--url-file=urls"), cli("run", "job", "--", "true", QUORLOCK_URL=None, QUORLOCK_URL_FILE="urls")):
+        error = program.exits(64).err
+        assert 'line 4 of "urls" = (not shown): ' in error and "s3cret" not in error
+
+
+@with_builds("wheel")
 def test_fragments_on_lines_of_their_own_do_not_shrink_a_quorum(cli: Start, bed: Bed, url: str) -> None:
     urls = [f"{server}#zone-{i}" for i, server in enumerate([url, bed.server(), bed.server()])]
     assert len(json.loads(cli("ping", "--json", QUORLOCK_URL="\n".join(urls)).exits().out)) == 3

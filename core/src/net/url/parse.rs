@@ -6,7 +6,7 @@ use super::database;
 use super::redis_query::SENTINEL_SYNTAX;
 use super::redis_url::{parse_memory_name, parse_tcp, parse_unix};
 use crate::error::{Error, Result};
-use crate::options::ClientSettings;
+use crate::options::{ClientOptions, ClientSettings};
 use crate::runtime::sys::UNIX_SOCKETS;
 
 const NO_SCHEME: &str =
@@ -44,6 +44,16 @@ impl Address {
         }
         self.username = username.map(str::to_owned).or(self.username.take());
         self.password = password.map(str::to_owned).or(self.password.take());
+    }
+}
+
+impl ClientOptions {
+    /// Fails if a client with these options would reject `url`. The error calls it `parameter`, for a caller that knows where it is from.
+    #[doc(hidden)]
+    pub fn check_url(&self, parameter: &str, url: &str) -> Result<()> {
+        let has_provider = self.credentials.is_some() || self.password_file.is_some();
+        let overrides = Overrides { username: self.username.as_deref(), has_provider };
+        parse_url(url, overrides).map(drop).map_err(|reason| Error::invalid(parameter, "(not shown)", reason))
     }
 }
 
