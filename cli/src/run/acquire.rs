@@ -105,7 +105,7 @@ pub(super) async fn acquire(client: &Client, arguments: &RunArguments) -> Result
     match acquire_job(client, &arguments.name, mode, options(arguments), warn_once).await {
         Ok(Some(grant)) => Ok(Acquired::Granted(Box::new(Grant(grant, None)))),
         Ok(None) => Ok(Acquired::AlreadyDone),
-        Err(error) if error.kind() == ErrorKind::Busy && !arguments.skip => {
+        Err(error) if error.kind() == ErrorKind::Busy && !arguments.skip && !error.deadlock() => {
             Err(name_holder(client, &arguments.name).await.unwrap_or(error))
         }
         Err(error) => Err(error),

@@ -71,7 +71,7 @@ pub(crate) fn run(settings: &Settings, arguments: &RunArguments, supervisor: io:
             return Err(Failure::new(0, format_args!("{:?} has run already (--once)", arguments.name)));
         }
         Ok(Ok(Acquired::Skipped(skip))) => return schedule::report(&arguments.name, &skip, arguments.skip),
-        Ok(Err(error)) if error.kind() == ErrorKind::Busy && arguments.skip => return Ok(0),
+        Ok(Err(error)) if error.kind() == ErrorKind::Busy && arguments.skip && !error.deadlock() => return Ok(0),
         Ok(Err(error)) => return Err(error.into()),
         Err(signal) => {
             drop(supervisor);

@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
-use crate::options::{LockOptions, Wait};
+use crate::options::{LockOptions, MAX_DURATION, Wait};
 use crate::primitives::admin::inspect::inspect;
 use crate::primitives::lock::Lock;
 use crate::primitives::run_once::{Begun, RunOnce, RunOnceOptions};
@@ -198,10 +198,13 @@ impl Attempt {
             }
             entered => entered,
         };
+        // Only a wait without a timeout is refused inside a job of the same name, and this one has its deadline.
+        let is_inside_job = self.client.settings.enclosing_job.as_ref().is_some_and(|job| job.name == self.name);
+        let wait = if is_inside_job && self.deadline.is_some() { Wait::For(MAX_DURATION) } else { Wait::Forever };
         match entered {
             Err(busy) if busy.kind() == ErrorKind::Busy => tokio::select! {
                 biased;
-                entered = lock.wait(Wait::Forever).acquire() => entered,
+                entered = lock.wait(wait).acquire() => entered,
                 blocked = self.blocked_after_deadline() => blocked.and(Err(busy)),
             },
             entered => entered,

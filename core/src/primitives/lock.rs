@@ -1,5 +1,7 @@
 //! `Lock`: a name and the options for acquiring it.
 
+mod endless_wait;
+
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::error::{Error, ErrorKind, Result};
@@ -41,6 +43,12 @@ pub struct Lock {
 }
 
 impl Lock {
+    /// For bindings: a number for [`Lock::inside`] which says that the caller's database transaction has written.
+    ///
+    /// The holder may be waiting for that transaction's rows or locks, so a wait without a timeout fails as a deadlock after one TTL.
+    #[doc(hidden)]
+    pub const IN_TRANSACTION: u64 = u64::MAX - 1;
+
     pub(crate) fn new(handle: ClientHandle, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
         let names = names.into();
         Lock {
@@ -209,7 +217,8 @@ impl Lock {
     /// [`Lock::run`] whose closure began outside a task. Prefer `run` inside the task.
     ///
     /// # Errors
-    /// - [`Busy`](ErrorKind::Busy): the lock was still held when `wait` expired.
+    /// - [`Busy`](ErrorKind::Busy): the lock was still held when `wait` expired. Without a timeout, it is held by the job of
+    ///   `quorlock run` that started this process.
     /// - [`Unavailable`](ErrorKind::Unavailable): the server, or a majority of the quorum, was unavailable until then. Without a timeout,
     ///   for longer than one TTL.
     /// - [`Refused`](ErrorKind::Refused): the server rejected the credentials, permissions or key type.
@@ -274,7 +283,15 @@ impl Lock {
             false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
         };
         let process = client.process;
+        let may_be_endless = settings.wait == Wait::Forever;
+        let is_limited = may_be_endless && self.blocks.contains(&Lock::IN_TRANSACTION);
+        if is_limited {
+            settings.wait = Wait::For(settings.ttl);
+        }
         let work = Box::pin(async move {
+            if may_be_endless && let Some(job) = endless_wait::enclosing_job(&client.settings, &locks) {
+                Box::pin(endless_wait::refuse_lock_of(job, &client)).await?;
+            }
             match locks.pop() {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&client, name, keys, settings, &since).await,
                 last => {
@@ -283,6 +300,7 @@ impl Lock {
                 }
             }
         });
-        process.run(work).instrument(span).await
+        let result = process.run(work).instrument(span).await;
+        if is_limited { result.map_err(endless_wait::as_deadlock) } else { result }
     }
 }
