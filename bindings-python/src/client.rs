@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 /// The handle of a core client.
 #[pyclass(frozen, module = "quorlock._quorlock")]
-pub struct Client(quorlock::Client, Option<Arc<Provider>>);
+pub struct Client(pub quorlock::Client, Option<Arc<Provider>>);
 
 #[pymethods]
 impl Client {

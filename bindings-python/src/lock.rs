@@ -8,6 +8,7 @@ use crate::lease::Lease;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use quorlock::bridge;
+use std::sync::Arc;
 
 /// The handle of a core lock: one or more names, with the options for acquiring them.
 #[pyclass(frozen, module = "quorlock._quorlock")]
@@ -39,11 +40,24 @@ impl RwLock {
     }
 }
 
+fn cores(leases: &[Bound<'_, Lease>]) -> Vec<Arc<quorlock::Lease>> {
+    leases.iter().map(|lease| lease.get().core()).collect()
+}
+
+fn borrow_all(leases: &[Arc<quorlock::Lease>]) -> Vec<&quorlock::Lease> {
+    leases.iter().map(AsRef::as_ref).collect()
+}
+
 #[pymethods]
 impl Lock {
     #[getter]
     fn name(&self) -> &str {
         self.0.name()
+    }
+
+    #[getter]
+    fn names(&self) -> Vec<&str> {
+        self.0.names().collect()
     }
 
     fn within(&self, lease: &Lease) -> Lock {
@@ -63,9 +77,26 @@ impl Lock {
 
     /// See `quorlock::bridge::find_reentrant`.
     fn find_reentrant(&self, py: Python<'_>, leases: Vec<Bound<'_, Lease>>) -> PyResult<Option<usize>> {
-        let leases: Vec<_> = leases.iter().map(|lease| lease.get().core()).collect();
-        let leases: Vec<_> = leases.iter().map(AsRef::as_ref).collect();
-        bridge::find_reentrant(&self.0, &leases).map_err(|error| errors::to_python(py, error))
+        bridge::find_reentrant(&self.0, &borrow_all(&cores(&leases))).map_err(|error| errors::to_python(py, error))
+    }
+
+    /// See `quorlock::Lock::find_lenders`.
+    fn find_lenders(
+        &self,
+        py: Python<'_>,
+        kept: Vec<Bound<'_, Lease>>,
+        open: Vec<Bound<'_, Lease>>,
+    ) -> PyResult<(Vec<usize>, Option<Lock>)> {
+        let found = self.0.find_lenders(&borrow_all(&cores(&kept)), &borrow_all(&cores(&open)));
+        let (lenders, rest) = found.map_err(|error| errors::to_python(py, error))?;
+        Ok((lenders, rest.map(Lock)))
+    }
+
+    /// See `quorlock::Lock::borrow_from`.
+    fn borrow_from(&self, lenders: Vec<Bound<'_, Lease>>) -> Call {
+        let (lock, lenders) = (self.0.clone(), cores(&lenders));
+        let borrow = async move { lock.borrow_from(&borrow_all(&lenders)).await };
+        Call::new(borrow, |py, lease| Lease::new(lease).into_py_any(py))
     }
 
     /// See `quorlock::bridge::reenter`.

@@ -71,6 +71,10 @@ impl ScheduledJob {
         ScheduledJob(self.0.again())
     }
 
+    fn without_waiting(&self) -> ScheduledJob {
+        ScheduledJob(self.0.clone().without_waiting())
+    }
+
     /// Returns a [`JobRun`] if the caller must run the tick. Otherwise it returns the tick, the reason for the skip, and the record.
     /// For `blocks`, see `quorlock::Lock::inside`.
     fn begin(&self, blocks: Vec<u64>) -> Call {
@@ -116,6 +120,11 @@ impl JobRun {
     #[getter]
     fn attempt(&self) -> u32 {
         self.core.attempt()
+    }
+
+    /// Returns the same run under another level of its lease.
+    fn under(&self, lease: Py<Lease>) -> JobRun {
+        JobRun { core: self.core.clone(), lease }
     }
 
     /// Records a success, and releases the lease.

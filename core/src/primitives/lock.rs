@@ -1,5 +1,6 @@
 //! `Lock`: a name and the options for acquiring it.
 
+mod borrowing;
 mod endless_wait;
 
 use crate::backend::keys::{self, Keys};

@@ -1,5 +1,6 @@
 //! [`Lease`], the program's handle to one or more held locks.
 
+mod borrowed;
 pub(crate) mod collected;
 pub(crate) mod early_release;
 mod lease;

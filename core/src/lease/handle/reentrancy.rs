@@ -26,6 +26,10 @@ pub(crate) struct Level {
 struct Group {
     locks: Vec<Arc<HeldLock>>,
     members: Mutex<Members>,
+    /// Other leases have acquired the locks, so no level of this one releases them.
+    is_borrowed: bool,
+    /// For each borrowed lock, an open level of the lease that has acquired it.
+    supports: Mutex<Vec<Arc<Level>>>,
 }
 
 #[derive(Default)]
@@ -52,7 +56,7 @@ impl Group {
     fn add(self: &Arc<Self>, members: &mut Members, names: Vec<String>) -> Arc<Level> {
         let level = Arc::new(Level {
             names,
-            outermost: members.open == 0,
+            outermost: members.open == 0 && !self.is_borrowed,
             callback: Callback::default(),
             group: self.clone(),
             exited: AtomicBool::new(false),
@@ -69,9 +73,38 @@ impl Group {
 impl Level {
     /// Creates the outermost level for locks that were just acquired.
     pub(super) fn first(locks: Vec<Arc<HeldLock>>) -> Arc<Level> {
-        let names = locks.iter().map(|lock| lock.name.clone()).collect();
-        let group = Arc::new(Group { locks, members: Mutex::default() });
+        Level::of_new_group(Group { locks, members: Mutex::default(), is_borrowed: false, supports: Mutex::default() })
+    }
+
+    /// Creates the first level of a borrowed lease. `supports` keep its locks held, in the same order.
+    pub(super) fn borrowed(locks: Vec<Arc<HeldLock>>, supports: Vec<Arc<Level>>) -> Arc<Level> {
+        Level::of_new_group(Group { locks, members: Mutex::default(), is_borrowed: true, supports: supports.into() })
+    }
+
+    fn of_new_group(group: Group) -> Arc<Level> {
+        let names = group.locks.iter().map(|lock| lock.name.clone()).collect();
+        let group = Arc::new(group);
         group.add(&mut group.members.locked(), names)
+    }
+
+    pub(super) fn is_borrowed(&self) -> bool {
+        self.group.is_borrowed
+    }
+
+    /// Adds a level to the lease that has acquired the lock at `index`. So borrowed leases never form a chain.
+    pub(super) fn lend(&self, index: usize) -> Option<Arc<Level>> {
+        let names = vec![self.locks()[index].name.clone()];
+        if self.is_borrowed() { self.group.supports.locked().get(index)?.enter(names) } else { self.enter(names) }
+    }
+
+    /// Returns the supports of a borrowed lease once all of its levels have exited. The caller must exit them.
+    pub(super) fn take_supports(&self) -> Vec<Arc<Level>> {
+        let has_ended = self.is_borrowed() && self.group.members.locked().open == 0;
+        if has_ended { std::mem::take(&mut *self.group.supports.locked()) } else { Vec::new() }
+    }
+
+    pub(super) fn was_abandoned(&self) -> bool {
+        self.group.members.locked().abandoned
     }
 
     pub(crate) fn locks(&self) -> &[Arc<HeldLock>] {
@@ -92,14 +125,15 @@ impl Level {
         self.released.load(Ordering::Acquire)
     }
 
+    /// Returns how many levels rely on the locks. The lenders of a borrowed lease count as one.
     pub(super) fn open_levels(&self) -> usize {
-        self.group.members.locked().open
+        self.group.members.locked().open + usize::from(self.is_borrowed())
     }
 
     /// Leaves this level if no other one is open, so that nobody can enter any more. Returns whether it did.
     pub(super) fn exit_if_last(&self) -> bool {
         let mut members = self.group.members.locked();
-        let is_last = members.open <= usize::from(self.is_open()) && !members.abandoned;
+        let is_last = members.open <= usize::from(self.is_open()) && !members.abandoned && !self.is_borrowed();
         if is_last {
             self.exited.store(true, Ordering::Release);
             members.open = 0;
@@ -118,6 +152,7 @@ impl Level {
         members.open -= usize::from(was_open);
         members.abandoned |= abandon && was_open;
         let exit = match *members {
+            _ if self.is_borrowed() => Exit::Inner,
             Members { open: 0, abandoned: false, .. } => return Exit::Last,
             Members { open: 0, .. } => Exit::LastAfterAbandon,
             _ => Exit::Inner,

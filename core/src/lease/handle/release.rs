@@ -1,6 +1,6 @@
 //! How the holder ends a lease: by a release, a drop, an export, or by abandoning it.
 
-use super::{lease::Lease, loss::loss_error, reentrancy::Exit};
+use super::{borrowed::release_supports, lease::Lease, loss::loss_error, reentrancy::Exit};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::{End, Event};
@@ -30,6 +30,10 @@ impl Lease {
             Exit::Last => {}
             Exit::Repeated => return Ok(false),
             Exit::Inner | Exit::LastAfterAbandon => {
+                let supports = self.take_supports();
+                if !supports.is_empty() {
+                    release_supports(supports).await?;
+                }
                 return loss_error(self.locks(), self.level()).map_or_else(|| Ok(self.level_released()), Err);
             }
         }
@@ -170,6 +174,7 @@ impl Drop for Lease {
         if let Some(level) = self.level() {
             level.callback.set(None);
         }
+        drop(self.take_supports());
         #[allow(unsafe_code, reason = "the fields must be dropped only in the process that owns them")]
         // SAFETY: the lease is being dropped, so its fields are never used again.
         unsafe {
