@@ -69,7 +69,10 @@ class BaseAtomic(ProcessBound):
     ) -> _quorlock.Attempts:
         """Check the arguments of a transaction. Nothing is sent yet."""
         if body is NO_BODY:
-            raise InvalidArgumentError("body = (missing): is required, because a transaction is not a loop: pass the loop's body as a function")
+            raise InvalidArgumentError(
+                "body = (missing): is required, because a transaction is not a loop: pass the loop's body as a function. "
+                "A return commits what is queued, so where the loop was left early, raise an exception, or queue after the last check"
+            )
         check_body(body, asynchronous=asynchronous)
         return self._native.begin(keys if isinstance(keys, str) else tuple(islice(keys, _quorlock.MAX_KEYS + 1)), max_attempts, wait)
 
