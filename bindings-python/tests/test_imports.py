@@ -36,6 +36,16 @@ def test_a_blocking_program_imports_no_asyncio_and_nothing_late(url: str) -> Non
     assert output_of(code, url) == "False set()"
 
 
+def test_a_program_without_django_loads_no_support_for_it(url: str) -> None:
+    code = """
+        import sys, quorlock.sql
+        with quorlock.Client(sys.argv[1]) as client, client.lock("a"):
+            client.run_once("b", keep=1).run(lambda lease: None)
+        print([name for name in sys.modules if name.startswith("quorlock._django.")])
+    """
+    assert output_of(code, url) == "[]"
+
+
 def test_an_async_program_imports_nothing_late(url: str) -> None:
     code = """
         import sys, quorlock

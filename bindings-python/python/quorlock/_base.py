@@ -8,7 +8,7 @@ from os import PathLike
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
-from . import _events, _habits, _quorlock
+from . import _django, _events, _habits, _quorlock
 from ._blocks import Block, context_leases
 from ._blocks._exits import Exit, OpenBlocks
 from ._blocks._interrupts import caller_of
@@ -198,6 +198,8 @@ class BaseClient(ProcessBound):
             _events.rest(0.2)
             raise
         _events.listen(self)
+        if not self._is_async:
+            _django.prepare()
 
     @classmethod
     def from_redis(cls, redis: object, /, **options: Any) -> Self:
@@ -283,6 +285,9 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     As a context manager, it acquires the lock on entry and releases it on exit.
     Each `with` statement or ExitStack releases its own lease, on any thread. The holder can acquire the lock again
     only if you pass its lease as `within`, or `reentrant=True`.
+
+    With the blocking client, a block that writes in its caller's Django transaction keeps the lock until that transaction
+    ends. Meanwhile the thread can acquire it again, with the first acquire's options.
     """
 
     __slots__ = ("_leases", "_reentrant")
@@ -308,6 +313,8 @@ SEMAPHORE = """A semaphore, from `Client.semaphore`. Threads and tasks can share
 
     As a context manager, it acquires permits on entry and releases them on exit. A permit is a lease, so a crashed
     holder's permits are freed when their TTL expires. Waiters are served in FIFO order.
+
+    A Django transaction keeps a lease only if that has all the permits, and so is used as a lock.
     """
 
 

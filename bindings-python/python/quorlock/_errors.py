@@ -58,10 +58,11 @@ class LockBusyError(QuorlockError, TimeoutError):
 
 
 class DeadlockError(LockBusyError):
-    """The wait could never end, so it failed immediately. `busy="skip"` does not suppress this error.
+    """The wait might never have ended. `busy="skip"` does not suppress this error.
 
-    Either the caller is inside a block that holds the lock (see `reentrant`), or the blocking client would stop the
-    event loop of the task that holds it.
+    It is raised immediately if the caller is inside a block that holds the lock (see `reentrant`), if the blocking client
+    would stop the event loop of the task that holds it, or if the `quorlock run` job that started this process holds it.
+    In a Django transaction that has written, it ends a wait without a timeout after one TTL. Retry that transaction.
     """
 
 

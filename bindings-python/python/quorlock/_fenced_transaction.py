@@ -60,7 +60,7 @@ class _Claim:
             self._open = claim.finish_and_release(self.lease)
         else:
             claim.finish(self.lease)
-        self._db.after_claim()
+        self._db.after_claim(self.lease)
         return claim.block()
 
 

@@ -175,7 +175,12 @@ class BaseScheduledJob(Named[_quorlock.ScheduledJob]):
     fails or crashes, a machine that is waiting for the same tick takes over. Return values are not stored.
     """
 
-    __slots__ = ()
+    __slots__ = ("_client", "_is_repeat")
+
+    def __init__(self, client: _quorlock.Client, native: _quorlock.ScheduledJob, *, is_repeat: bool = False) -> None:
+        super().__init__(native)
+        self._client = client
+        self._is_repeat = is_repeat
 
     def at(self, when: datetime | float) -> Self:
         """Return the job for a scheduled time that your scheduler has passed. This makes no network call.
@@ -187,7 +192,7 @@ class BaseScheduledJob(Named[_quorlock.ScheduledJob]):
         Raises:
             InvalidArgumentError: `when` is a naive datetime, or not a time.
         """
-        return type(self)(self._native.at(_timestamp(when)))
+        return type(self)(self._client, self._native.at(_timestamp(when)), is_repeat=self._is_repeat)
 
     def again(self) -> Self:
         """Return the job for a run by hand, which runs its tick even if that has succeeded. This makes no network call.
@@ -196,7 +201,7 @@ class BaseScheduledJob(Named[_quorlock.ScheduledJob]):
         and `retry_after`, and waits for any running tick, so its only skip is `busy`. Do not call it from a scheduler,
         because every machine would run the tick.
         """
-        return type(self)(self._native.again())
+        return type(self)(self._client, self._native.again(), is_repeat=True)
 
     def _check_decorated(self, function: Callable[..., Any], *, asynchronous: bool) -> None:
         check_decorated(function, asynchronous=asynchronous)

@@ -54,6 +54,11 @@ _blocks: dict[int, list["weakref.ref[Block]"]] = {}
 _numbers = itertools.count(1)
 
 
+def new_number() -> int:
+    """Return a number that no block has, for something else that holds leases until its end."""
+    return next(_numbers)
+
+
 class Block:
     """A block that `frame` enters. It does not keep the frame, which would keep the lease alive after a Ctrl-C."""
 

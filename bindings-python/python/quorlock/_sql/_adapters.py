@@ -54,7 +54,7 @@ class Executor(ABC):
         """Refuse, before anything is sent, if an ORM would write values that it has read before the claim."""
         return None
 
-    def after_claim(self) -> None:
+    def after_claim(self, lease: _quorlock.Lease) -> None:
         """Make an ORM's next reads reach the connection that has claimed."""
         return None
 
