@@ -1,5 +1,7 @@
 package quorlock;
 
+import org.jspecify.annotations.Nullable;
+
 /**
  * An argument or option is invalid, and nothing was sent. The message names it.
  *
@@ -7,6 +9,9 @@ package quorlock;
  */
 public final class InvalidArgumentException extends QuorlockException {
     private static final long serialVersionUID = 1;
+
+    /** The pending future that a body has returned, if that is the error. Each lease that the error ends waits for it. */
+    transient @Nullable Object pendingFuture;
 
     /** Creates an exception without details, as for a mock in a test. */
     public InvalidArgumentException(String message) {

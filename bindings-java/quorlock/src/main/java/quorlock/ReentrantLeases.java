@@ -24,4 +24,8 @@ final class ReentrantLeases {
         ids.add(lease.id);
         set(ids);
     }
+
+    static void remove(Handle lease) {
+        set(get().stream().filter(id -> id != lease.id).toList());
+    }
 }
