@@ -62,7 +62,7 @@ class UnfinishedWorkTest extends ServerTest {
     @Test
     void soDoesAFutureThatIsTheValueOfAnAsynchronousBody() {
         CompletableFuture<String> work = new CompletableFuture<>();
-        assertRefused(() -> joinOrThrow(client.lock("job").callAsync(lease -> CompletableFuture.completedFuture(work))));
+        assertRefused(() -> joinOrThrow(client.lock("job").<Object>callAsync(lease -> CompletableFuture.completedFuture(work))));
         assertHeldUntil(() -> work.complete("done"), "job");
     }
 
