@@ -9,7 +9,7 @@
     <version>0.3.0</version>
   </parent>
   <artifactId>kotlin-tests</artifactId>
-  <description>Compiles and runs the manual's Kotlin</description>
+  <description>Compiles and runs the manual's Kotlin, and Spring beans in Kotlin</description>
 
   <properties>
     <kotlin.version>2.5.0</kotlin.version>
@@ -18,7 +18,7 @@
   <dependencies>
     <dependency>
       <groupId>quorlock</groupId>
-      <artifactId>quorlock</artifactId>
+      <artifactId>quorlock-spring-boot-starter</artifactId>
       <version>${project.version}</version>
       <scope>test</scope>
     </dependency>
@@ -31,6 +31,12 @@
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
+      <version>${kotlin.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.jetbrains.kotlin</groupId>
+      <artifactId>kotlin-reflect</artifactId>
       <version>${kotlin.version}</version>
       <scope>test</scope>
     </dependency>
