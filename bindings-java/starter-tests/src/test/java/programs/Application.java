@@ -19,6 +19,9 @@ import quorlock.spring.boot.WithLock;
 @EnableAutoConfiguration
 @EnableJpaRepositories(considerNestedRepositories = true)
 public class Application {
+    /** An entity that {@link Work#with} accepts, so that the starter remembers the values of each load. */
+    public interface Argument {}
+
     /** Each locked method has the arguments that a real one would have. */
     public static class Work {
         @WithLock(name = "'stock/' + #id")
@@ -35,6 +38,12 @@ public class Application {
 
         @WithLock(name = "'stock/' + #id")
         public void facade(long id, Runnable work) {
+            work.run();
+        }
+
+        @WithLock(name = "'stock/1'")
+        @Transactional
+        public void with(Argument entity, Runnable work) {
             work.run();
         }
 

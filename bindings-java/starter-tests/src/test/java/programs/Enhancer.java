@@ -10,7 +10,7 @@ import org.hibernate.bytecode.internal.BytecodeProviderInitiator;
 final class Enhancer {
     private static Class<?> meter;
 
-    public interface Readings {
+    public interface Readings extends Application.Argument {
         int getTotal();
 
         void setTotal(int total);

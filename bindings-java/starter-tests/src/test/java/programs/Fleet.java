@@ -36,6 +36,7 @@ import org.hibernate.annotations.DynamicUpdate;
 import org.hibernate.annotations.Immutable;
 import org.hibernate.annotations.OptimisticLockType;
 import org.hibernate.annotations.OptimisticLocking;
+import programs.Application.Argument;
 
 /** The entities of {@link UnusualMappings}. */
 final class Fleet {
@@ -43,7 +44,7 @@ final class Fleet {
 
     @Entity(name = "vehicle")
     @Inheritance(strategy = InheritanceType.JOINED)
-    static class Vehicle {
+    static class Vehicle implements Argument {
         @Id Long id;
         int trips;
     }
@@ -54,7 +55,7 @@ final class Fleet {
     }
 
     @Entity(name = "person")
-    static class Person {
+    static class Person implements Argument {
         @Id Long id;
         String name;
         @OneToOne(mappedBy = "holder") Permit permit;
@@ -66,7 +67,7 @@ final class Fleet {
     }
 
     @Entity(name = "permit")
-    static class Permit {
+    static class Permit implements Argument {
         @Id Long id;
         @OneToOne Person holder;
     }
@@ -75,7 +76,7 @@ final class Fleet {
     record Place(int line, int seat) implements Serializable {}
 
     @Entity(name = "ticket")
-    static class Ticket {
+    static class Ticket implements Argument {
         @EmbeddedId Place place;
         int sales;
     }
@@ -84,7 +85,7 @@ final class Fleet {
 
     @Entity(name = "leg")
     @IdClass(LegKey.class)
-    static class Leg {
+    static class Leg implements Argument {
         @Id @ManyToOne Vehicle vehicle;
         @Id int leg;
         int sales;
@@ -128,7 +129,7 @@ final class Fleet {
     }
 
     @Entity(name = "depot")
-    static class Depot {
+    static class Depot implements Argument {
         @Id Long id;
         int trips;
         Instant seen;
@@ -146,13 +147,13 @@ final class Fleet {
     }
 
     @Entity(name = "ramp")
-    static class Ramp {
+    static class Ramp implements Argument {
         @Id long id;
     }
 
     @Entity(name = "trailer")
     @DynamicUpdate
-    static class Trailer {
+    static class Trailer implements Argument {
         @Id Long id;
         int trips;
         int cargo;
@@ -161,7 +162,7 @@ final class Fleet {
     @Entity(name = "contract")
     @DynamicUpdate
     @OptimisticLocking(type = OptimisticLockType.ALL)
-    static class Contract {
+    static class Contract implements Argument {
         @Id Long id;
         int trips;
     }
@@ -169,7 +170,7 @@ final class Fleet {
     @Entity(name = "tariff")
     @Cacheable
     @Cache(usage = CacheConcurrencyStrategy.READ_WRITE)
-    static class Tariff {
+    static class Tariff implements Argument {
         @Id Long id;
         int price;
         @ManyToOne Tariff successor;
@@ -177,13 +178,13 @@ final class Fleet {
 
     @Entity(name = "summary")
     @Immutable
-    static class Summary {
+    static class Summary implements Argument {
         @Id Long id;
         int trips;
     }
 
     @Entity(name = "secret")
-    static class Secret {
+    static class Secret implements Argument {
         @Id Long id;
         int trips;
         String code;
@@ -195,7 +196,7 @@ final class Fleet {
     }
 
     @Entity(name = "fare")
-    static class Fare {
+    static class Fare implements Argument {
         @Id Long id;
         int trips;
         int zone;

@@ -39,7 +39,7 @@ final class Store {
     }
 
     @Entity(name = "customer")
-    static class Customer {
+    static class Customer implements Application.Argument {
         @Id Long id;
         int points;
         @ElementCollection @CollectionTable(name = "role") Set<String> roles = new HashSet<>();
@@ -47,7 +47,7 @@ final class Store {
     }
 
     @Entity(name = "product")
-    public static class Product {
+    public static class Product implements Application.Argument {
         @Id Long id;
         String sku;
         int quantity;

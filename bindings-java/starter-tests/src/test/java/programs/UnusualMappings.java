@@ -111,6 +111,34 @@ abstract class UnusualMappings extends Programs {
     }
 
     @Test
+    void aDetachedArgumentIsMergedUnlessItsRowHasChanged() {
+        meanwhile("INSERT INTO ticket (line, seat, sales) VALUES (1, 1, 0)", "INSERT INTO leg (vehicle_id, leg, sales) VALUES (1, 1, 0)",
+                "INSERT INTO contract (id, trips) VALUES (1, 0)", "INSERT INTO tariff (id, price) VALUES (1, 0)",
+                "INSERT INTO secret (id, trips, code) VALUES (1, 0, 'abc')", "UPDATE depot SET plate = 'B 1', keeper_id = 1, manager_id = 1");
+        assertMergedUntil("UPDATE truck SET cargo = 1", Vehicle.class, 1L);
+        assertMergedUntil("UPDATE person SET hours = 1", Person.class, 1L);
+        assertMergedUntil("UPDATE ticket SET sales = 1", Ticket.class, new Place(1, 1));
+        assertMergedUntil("UPDATE leg SET sales = 1", Leg.class, new LegKey(1L, 1));
+        assertMergedUntil("UPDATE depot SET plate = 'B 2'", Depot.class, 1L);
+        assertMergedUntil("UPDATE depot SET height = 5", Depot.class, 1L);
+        assertMergedUntil("UPDATE depot SET manager_id = 2", Depot.class, 1L);
+        assertMergedUntil("UPDATE contract SET trips = 1", Contract.class, 1L);
+        assertMergedUntil("UPDATE tariff SET price = 1", Tariff.class, 1L);
+        assertMergedUntil("UPDATE secret SET trips = 1", Secret.class, 1L);
+        assertMergedUntil("UPDATE meter SET total = 1", Enhancer.defineMeter(), 1L);
+    }
+
+    private void assertMergedUntil(String change, Class<?> type, Object id) {
+        Application.Argument entity = (Application.Argument) entities.find(type, id);
+        Runnable merge = () -> work.with(entity, () -> entities.merge(entity));
+        merge.run();
+        merge.run();
+        meanwhile(change);
+        context.getBean(EntityManagerFactory.class).getCache().evictAll();
+        assertThrows(ConflictException.class, merge::run, change);
+    }
+
+    @Test
     void aChangeOfClassIsAConflict() {
         request(() -> {
             entities.find(Person.class, 2L);

@@ -44,12 +44,6 @@ public class Work {
         work.run();
     }
 
-    @WithLock(name = "'stock/1'", fenced = true)
-    @Transactional
-    public void fencedWithEntity(Item item, Runnable work) {
-        work.run();
-    }
-
     @WithLock(name = "'stock/1'")
     @Transactional
     public void unfenced(Runnable work) {

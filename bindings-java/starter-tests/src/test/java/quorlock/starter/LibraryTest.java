@@ -36,8 +36,8 @@ abstract class LibraryTest extends SharedShopTest {
     void aReadInsideTheFenceSeesTheLastHoldersUpdate(Library db) {
         atReadCommitted(() -> {
             assertEquals(1000, db.wallet().balance);
-            onAnotherThread(() -> charge(refreshing, db)).join();
-            charge(refreshing, db);
+            onAnotherThread(() -> charge(locked, db)).join();
+            charge(locked, db);
         });
         assertEquals(800, balance());
     }
@@ -47,8 +47,8 @@ abstract class LibraryTest extends SharedShopTest {
     void soDoesAReadInsideAnUnfencedCall(Library db) {
         atReadCommitted(() -> {
             assertEquals(1000, db.wallet().balance);
-            onAnotherThread(() -> charge(refreshing, db)).join();
-            refreshing.unfenced(() -> db.charge(db.wallet()));
+            onAnotherThread(() -> charge(locked, db)).join();
+            locked.unfenced(() -> db.charge(db.wallet()));
         });
         assertEquals(800, balance());
     }
@@ -58,11 +58,11 @@ abstract class LibraryTest extends SharedShopTest {
     void theNextHolderWaitsForAStalledOneOrIsBusy(Library db) {
         Client client = app.bean(Client.class);
         AtomicReference<CompletableFuture<Void>> next = new AtomicReference<>();
-        refusing.fenced(() -> {
+        locked.fenced(() -> {
             Wallet wallet = db.wallet();
             client.breakLock("stock/1");
             onAnotherThread(() -> assertThrows(LockBusyException.class, () -> charge(impatient.bean(Work.class), db))).join();
-            next.set(onAnotherThread(() -> charge(refreshing, db)));
+            next.set(onAnotherThread(() -> charge(locked, db)));
             Await.until("the next holder has the lock", () -> client.inspect("stock/1").held());
             db.charge(wallet);
         });
@@ -73,10 +73,10 @@ abstract class LibraryTest extends SharedShopTest {
     @ParameterizedTest
     @MethodSource("libraries")
     void aFormerHolderIsStale(Library db) {
-        assertThrows(StaleFenceException.class, () -> refusing.withoutTransaction(() -> {
+        assertThrows(StaleFenceException.class, () -> locked.withoutTransaction(() -> {
             app.bean(Client.class).breakLock("stock/1");
-            onAnotherThread(() -> charge(refreshing, db)).join();
-            charge(refusing, db);
+            onAnotherThread(() -> charge(locked, db)).join();
+            charge(locked, db);
         }));
         assertEquals(900, balance());
     }

@@ -20,6 +20,7 @@ import net.javacrumbs.shedlock.core.LockProvider;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
+import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
 import quorlock.Client;
@@ -63,11 +64,21 @@ class PropertiesTest {
     }
 
     @Test
-    void aMistakeInLoadedEntitiesDoesNotSelectTheDefault() {
-        Contexts.inMemory().withPropertyValues("quorlock.fence.loadedEntities=REFUSE", "quorlock.fence.wait-time=5s")
+    void theFencesOptionsAreBoundAndAMistakeIsRefused() {
+        Contexts.inMemory().withPropertyValues("quorlock.fence.wait-time=5s")
                 .run(context -> assertEquals(Duration.ofSeconds(5), context.getBean(QuorlockProperties.class).fence().waitTime()));
-        for (String property : List.of("quorlock.fence.loaded-entities=reject", "quorlock.fence.loaded-entities=", "quorlock.fence.loaded-entity=refuse")) {
-            Contexts.assertFails(Contexts.inMemory().withPropertyValues(property), property.substring(0, property.indexOf('=')));
+        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.wait=5s"), "quorlock.fence.wait");
+    }
+
+    @Test
+    void loadedEntitiesIsRefusedFromEverySourceEvenWithTheApplicationsOwnClient() {
+        String reason = "quorlock.fence.loaded-entities is not supported: remove it";
+        Contexts.assertFails(Contexts.inMemory().withPropertyValues("quorlock.fence.loaded-entities=refuse"), reason);
+        Contexts.assertFails(Contexts.PLAIN.withBean(Client.class, () -> Client.create("memory://own"))
+                .withPropertyValues("quorlock.fence.loadedEntities=REFUSE"), reason);
+        for (String variable : List.of("QUORLOCK_FENCE_LOADEDENTITIES", "QUORLOCK_FENCE_LOADED_ENTITIES")) {
+            Contexts.assertFails(Contexts.inMemory().withInitializer(context -> context.getEnvironment().getPropertySources()
+                    .replace("systemEnvironment", new SystemEnvironmentPropertySource("systemEnvironment", Map.of(variable, "refuse")))), reason);
         }
     }
 
@@ -79,8 +90,8 @@ class PropertiesTest {
                     StandardCharsets.UTF_8);
         }
         Contexts.assertContains(metadata, "How long holders may take");
-        Contexts.assertContains(metadata, "quorlock.fence.loaded-entities");
-        Contexts.assertContains(metadata, "What a claim does with the Hibernate entities");
+        Contexts.assertContains(metadata, "quorlock.fence.idle-timeout");
+        Contexts.assertContains(metadata, "How long a claim waits");
         for (Method option : ClientBuilder.class.getMethods()) {
             if (option.getReturnType() == ClientBuilder.class && !option.getName().equals("credentials")) {
                 Contexts.assertContains(metadata, "quorlock." + option.getName().replaceAll("[A-Z]", "-$0").toLowerCase(Locale.ROOT));

@@ -28,8 +28,7 @@ abstract class SharedShopTest {
     final Instance app;
     final JdbcTemplate jdbc;
     final EntityManager entities;
-    final Work refreshing;
-    final Work refusing;
+    final Work locked;
 
     /** MySQL and MariaDB default to REPEATABLE READ, and PostgreSQL to READ COMMITTED. */
     final boolean isMySql;
@@ -41,8 +40,7 @@ abstract class SharedShopTest {
         jdbc = app.bean(JdbcTemplate.class);
         entities = app.bean(EntityManager.class);
         isMySql = !app.context().getEnvironment().getProperty("spring.datasource.url").startsWith("jdbc:postgresql");
-        refreshing = start().bean(Work.class);
-        refusing = start("quorlock.fence.loaded-entities=refuse").bean(Work.class);
+        locked = start().bean(Work.class);
     }
 
     /** Starts a {@link Work} with its own client and warnings, on the application's transaction manager. */

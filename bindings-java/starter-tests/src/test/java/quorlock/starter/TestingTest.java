@@ -47,7 +47,7 @@ import shop.Work;
 
 /** An application's own tests, written as the guide says. Spring Boot supplies an in-memory H2 database. */
 @SpringBootTest(classes = {Shop.class, TestingTest.Mail.class, TestingTest.Imports.class}, webEnvironment = SpringBootTest.WebEnvironment.NONE,
-        properties = {"quorlock.fence.create-table=true", "quorlock.fence.loaded-entities=refuse", "quorlock.fence.idle-timeout=3s",
+        properties = {"quorlock.fence.create-table=true", "quorlock.fence.idle-timeout=3s",
             "quorlock.ttl=5m", "quorlock.server-timeout=1m"})
 @DirtiesContext
 @ExtendWith(OutputCaptureExtension.class)
@@ -130,10 +130,12 @@ class TestingTest {
 
     @Test
     @Transactional
-    void aLoadedEntityIsRefusedOnH2Too(@Autowired JdbcTemplate jdbc) {
+    void aLoadedEntityIsUpdatedOnH2Too(@Autowired JdbcTemplate jdbc) {
         jdbc.update("INSERT INTO item (id, quantity) VALUES (1, 100)");
-        long id = items.findById(1L).orElseThrow().id;
-        assertThrows(IllegalTransactionStateException.class, () -> stock.decrease(id, 1));
+        Item item = items.findById(1L).orElseThrow();
+        jdbc.update("UPDATE item SET quantity = 50");
+        stock.decrease(item.id, 1);
+        assertEquals(49, item.quantity);
     }
 
     @Test

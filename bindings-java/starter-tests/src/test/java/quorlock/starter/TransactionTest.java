@@ -29,7 +29,6 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
 import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.core.Ordered;
@@ -106,6 +105,13 @@ abstract class TransactionTest {
     @Nested
     class EarlierReads extends EarlierReadsTest {
         EarlierReads() {
+            super(first);
+        }
+    }
+
+    @Nested
+    class DetachedArguments extends DetachedArgumentTest {
+        DetachedArguments() {
             super(first);
         }
     }
@@ -368,12 +374,6 @@ abstract class TransactionTest {
         });
         items.restock(2);
         assertEquals(List.of(97, 100), jdbc.queryForList("SELECT quantity FROM item ORDER BY id", Integer.class));
-    }
-
-    @Test
-    void aDetachedEntityAsAnArgumentWarns(CapturedOutput log) {
-        work.fencedWithEntity(item(1), () -> {});
-        Contexts.assertContains(log.getAll(), "has a detached entity as an argument");
     }
 
     @Test

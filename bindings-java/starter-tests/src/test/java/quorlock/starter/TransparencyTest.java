@@ -14,7 +14,6 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.springframework.dao.OptimisticLockingFailureException;
-import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.UnexpectedRollbackException;
 import org.springframework.transaction.support.TransactionTemplate;
@@ -134,12 +133,11 @@ abstract class TransparencyTest extends SharedShopTest {
             String where = db + ", " + operation + ", " + shape;
             boolean hasEntities = db instanceof Library.Hibernate && shape != Shape.AROUND_BOTH;
             assertEquals(operation.result, result(shape, this::inTransaction, read), where + ", plain");
-            assertEquals(hasEntities ? "refused" : operation.result, result(shape, refusing::fenced, read), where + ", refuse");
-            String updated = result(shape, refreshing::fenced, read);
+            String updated = result(shape, locked::fenced, read);
             // In the caller's transaction, MySQL's snapshot hides the new version, and is older than a row that was locked.
             boolean hasOldSnapshot = isMySql && shape != Shape.OPEN_IN_VIEW;
             boolean conflicts = hasEntities && (hasOldSnapshot ? List.of(EARLY_ROW_LOCK) : List.of(EARLY_PAYMENT, EAGER_LOAD)).contains(operation.name);
-            assertEquals(conflicts ? "conflict" : operation.result, updated, where + ", refresh");
+            assertEquals(conflicts ? "conflict" : operation.result, updated, where + ", fenced");
         }
     }
 
@@ -197,9 +195,8 @@ abstract class TransparencyTest extends SharedShopTest {
     private void assertSameOrConflict(Supplier<Runnable> read, int plainBalance, boolean conflicts) {
         String rest = " BASIC, 1000 GOLD, nobody";
         assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.BETWEEN, this::inTransaction, read), "plain");
-        assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.AROUND_BOTH, refusing::fenced, read), "refuse");
-        assertEquals("refused", resultWithTags(Shape.BETWEEN, refusing::fenced, read));
-        assertEquals(conflicts ? "conflict" : "committed: " + plainBalance + rest, resultWithTags(Shape.BETWEEN, refreshing::fenced, read), "refresh");
+        assertEquals("committed: " + plainBalance + rest, resultWithTags(Shape.AROUND_BOTH, locked::fenced, read), "inside the fence");
+        assertEquals(conflicts ? "conflict" : "committed: " + plainBalance + rest, resultWithTags(Shape.BETWEEN, locked::fenced, read), "before the fence");
     }
 
     /** The tags are reset before the transaction, because a claim begins MySQL's snapshot. */
@@ -214,9 +211,6 @@ abstract class TransparencyTest extends SharedShopTest {
         String outcome = "committed";
         try {
             run(shape, method, read);
-        } catch (IllegalTransactionStateException refusal) {
-            Contexts.assertContains(refusal.getMessage(), "was loaded before the claim");
-            return "refused";
         } catch (ConflictException conflict) {
             return "conflict";
         } catch (OptimisticLockingFailureException outdated) {

@@ -2,6 +2,7 @@ package quorlock.spring.boot;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import org.jspecify.annotations.Nullable;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.IllegalTransactionStateException;
@@ -23,10 +24,10 @@ final class Entities {
         return HAS_JPA && resource instanceof EntityManagerHolder;
     }
 
-    /** Lets claims recognize the new entities of {@code bean}, if it is an {@code EntityManagerFactory}. */
-    static void watchInserts(@Nullable Object bean) {
-        if (bean != null && HAS_HIBERNATE) {
-            InsertListener.register(bean);
+    /** Checks the merges of locked methods' arguments, if {@code bean} is an {@code EntityManagerFactory}. */
+    static void watchArguments(@Nullable Object bean, Set<Class<?>> parameterTypes) {
+        if (bean != null && HAS_HIBERNATE && !parameterTypes.isEmpty()) {
+            DetachedArguments.watch(bean, parameterTypes);
         }
     }
 

@@ -1,18 +1,13 @@
 package quorlock.spring.boot;
 
 import jakarta.persistence.EntityManager;
-import java.math.BigDecimal;
-import java.math.RoundingMode;
-import java.time.temporal.Temporal;
 import java.util.ArrayList;
 import java.util.Arrays;
-import java.util.Date;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Objects;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
-import java.util.regex.Pattern;
 import java.util.stream.IntStream;
 import org.hibernate.Hibernate;
 import org.hibernate.LockMode;
@@ -40,9 +35,6 @@ import quorlock.ConflictException;
  */
 final class EntityUpdate {
     private static final Object UNFETCHED = LazyPropertyInitializer.UNFETCHED_PROPERTY;
-
-    /** The properties that Hibernate adds for an {@code @IdClass}, and for the foreign key of a unidirectional collection. */
-    private static final Pattern SYNTHETIC = Pattern.compile("_identifierMapper|_.*Backref");
 
     private final SessionImplementor session;
     private final SessionImplementor rows;
@@ -72,7 +64,7 @@ final class EntityUpdate {
         this.entity = entity;
         this.entry = entry;
         persister = entry.getPersister();
-        contents = new Contents(session);
+        contents = new Contents(session.getFactory());
         isOwn = entry.getLockMode() == LockMode.WRITE;
         // Without a version column, optimistic locking compares the loaded values.
         mayChange = (isOwn || !readsOldSnapshot) && entry.getStatus() != Status.DELETED && !persister.optimisticLockStyle().isAllOrDirty();
@@ -98,7 +90,7 @@ final class EntityUpdate {
         Type[] types = persister.getPropertyTypes();
         // A @PostLoad method that rewrites a column, as by decrypting it, must not run twice.
         Object[] afterCallbacks = persister.getValues(row);
-        int[] properties = IntStream.range(0, now.length).filter(i -> !SYNTHETIC.matcher(persister.getPropertyNames()[i]).matches()).toArray();
+        int[] properties = IntStream.range(0, now.length).filter(i -> !Contents.isSynthetic(persister.getPropertyNames()[i])).toArray();
         mayChange &= IntStream.of(properties)
                 .allMatch(i -> stored[i] == UNFETCHED || afterCallbacks[i] == UNFETCHED || contents.isSame(types[i], stored[i], afterCallbacks[i]));
         IntStream.of(properties).filter(i -> loaded[i] != UNFETCHED).forEach(i -> {
@@ -137,30 +129,19 @@ final class EntityUpdate {
             mergeEmbedded(name, (CompositeType) type, loaded, now, stored, setters);
         } else if (!contents.isSame(type, loaded, stored)) {
             boolean isChangedHere = !contents.isSame(type, loaded, now);
-            if (isChangedHere && isOwn && isNormalized(loaded, stored)) {
+            if (isChangedHere && isOwn && Contents.isNormalized(loaded, stored)) {
                 return;
             }
             if (isChangedHere || !mayChange || hasCollection(type)) {
                 throw conflict(persister.getEntityName() + "." + name + " has changed");
             }
-            runsCallbacks |= !isOwn || !isNormalized(loaded, stored);
+            runsCallbacks |= !isOwn || !Contents.isNormalized(loaded, stored);
             steps.add(() -> {
                 Object value = adopt(type, stored);
                 setters.now.accept(value);
                 setters.loaded.accept(type.deepCopy(value, session.getFactory()));
             });
         }
-    }
-
-    /** Returns whether the database may have rounded or padded the value that this transaction has written. */
-    private static boolean isNormalized(@Nullable Object written, @Nullable Object stored) {
-        return switch (written) {
-            case Temporal _, Date _ -> true;
-            case BigDecimal number ->
-                stored instanceof BigDecimal rounded && number.setScale(rounded.scale(), RoundingMode.HALF_UP).compareTo(rounded) == 0;
-            case String text -> stored instanceof String padded && text.stripTrailing().equals(padded.stripTrailing());
-            case null, default -> false;
-        };
     }
 
     /** Keeps the embedded object, which the program may refer to. */

@@ -10,7 +10,6 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
 import java.util.stream.Collectors;
 import org.hibernate.CacheMode;
 import org.hibernate.FlushMode;
@@ -22,7 +21,6 @@ import org.hibernate.persister.entity.EntityPersister;
 import org.jspecify.annotations.Nullable;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.orm.jpa.vendor.HibernateJpaDialect;
-import org.springframework.transaction.IllegalTransactionStateException;
 
 /** The entities that a Hibernate 6 or 7 session has loaded before {@code method} got its lock. */
 record HibernateEntities(SessionImplementor session, LockedMethod method) {
@@ -38,31 +36,6 @@ record HibernateEntities(SessionImplementor session, LockedMethod method) {
         return Arrays.stream(session.getPersistenceContextInternal().reentrantSafeEntityEntries())
                 .filter(it -> it.getValue().isExistsInDatabase() && Hibernate.isInitialized(it.getKey()))
                 .toList();
-    }
-
-    void warnOfDetached(@Nullable Object[] arguments) {
-        if (Arrays.stream(arguments).anyMatch(this::isDetached)) {
-            method.warnOnce("has a detached entity as an argument. It was read before the claim, so saving it can overwrite a newer"
-                    + " update: pass its ID, and load it inside the method");
-        }
-    }
-
-    private boolean isDetached(@Nullable Object argument) {
-        return argument != null
-                && session.getMetamodel().getEntities().stream().anyMatch(type -> type.getJavaType().isInstance(argument))
-                && !session.contains(argument)
-                && session.getEntityManagerFactory().getPersistenceUnitUtil().getIdentifier(argument) != null;
-    }
-
-    /** Throws if the session is in the transaction, and has an entity that is not among {@code inserted}. */
-    void refuseLoaded(Set<Object> inserted) {
-        // Spring's proxy for open-in-view answers false to `isJoinedToTransaction`, so this asks Hibernate.
-        loaded().stream().filter(it -> session.isTransactionInProgress() && !inserted.contains(it.getKey())).findFirst().ifPresent(it -> {
-            throw new IllegalTransactionStateException(method + " cannot fence its transaction, because an entity "
-                    + it.getValue().getEntityName() + " was loaded before the claim (quorlock.fence.loaded-entities=refuse): put"
-                    + " @WithLock(fenced = true) on the method that begins the transaction, with a list of names if it needs several locks,"
-                    + " and read inside it. If the request has loaded the entity earlier, set spring.jpa.open-in-view=false");
-        });
     }
 
     /**

@@ -31,6 +31,7 @@ import org.springframework.context.annotation.Role;
 import org.springframework.core.env.Environment;
 import org.springframework.integration.support.locks.LockRegistry;
 import quorlock.Client;
+import quorlock.InvalidArgumentException;
 import quorlock.Sql;
 import quorlock.shedlock.QuorlockLockProvider;
 import quorlock.spring.integration.QuorlockLockRegistry;
@@ -44,7 +45,13 @@ public class QuorlockAutoConfiguration {
     private static final String DISTRIBUTED_LOCK = "org.springframework.integration.support.locks.DistributedLock";
 
     QuorlockAutoConfiguration(Environment environment) {
-        Durations.checkProperties(Binder.get(environment), "quorlock", QuorlockProperties.class);
+        Binder binder = Binder.get(environment);
+        Durations.checkProperties(binder, "quorlock", QuorlockProperties.class);
+        // The check for unknown properties sees no environment variable, and a program that sets this one relies on a refusal.
+        if (binder.bind("quorlock.fence.loaded-entities", String.class).isBound()) {
+            throw new InvalidArgumentException("quorlock.fence.loaded-entities is not supported: remove it, because @WithLock always updates the"
+                    + " entities that were loaded before the lock, or throws ConflictException");
+        }
     }
 
     @Bean
