@@ -14,7 +14,7 @@ pub(crate) struct Acquire<'a> {
     pub if_busy: IfBusy,
     /// The lock's TTL, which scales the grace period after a restart. `None` for a holder that restores its lock, and so goes first.
     pub new_lease_ttl: Option<Duration>,
-    /// A server that is known to admit second holders refuses it. A drop-in must work wherever the library that it replaces does.
+    /// A server that is known to admit second holders refuses it. That does not apply to a holder that restores its lock.
     pub needs_safe_server: bool,
     /// When the caller gives up, if it does so during a request.
     pub wait_deadline: Option<Instant>,

@@ -3,13 +3,13 @@
 use super::client_state::ClientState;
 use super::holding::machine::Event;
 use crate::backend::request::Grant;
-use std::sync::Arc;
+use futures_util::future::join_all;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// At most this many locks are checked together, so that other calls do not wait behind them.
 const BATCH: usize = 50;
-/// This makes it 1000 checks a second.
-const PAUSE: Duration = Duration::from_millis(50);
+const TIME_PER_CHECK: Duration = Duration::from_millis(1);
 
 /// Checks each lock once. `recreate_on` is the index of a server on which a check does not mark the keys as used.
 pub(super) async fn check_all(client: Arc<ClientState>, recreate_on: Option<usize>) {
@@ -19,15 +19,22 @@ pub(super) async fn check_all(client: Arc<ClientState>, recreate_on: Option<usiz
         let server = recreate_on.and_then(|server| client.backends[server].reconciliation());
         server.inspect(|server| server.recreate(grant));
     };
-    client.plain_watches.check(&client).await;
     let leases: Vec<_> = client.leases_where(|lock| lock.held()).iter().map(Arc::downgrade).collect();
-    for (number, lock) in leases.iter().enumerate() {
-        if number > 0 && number % BATCH == 0 {
-            tokio::time::sleep(PAUSE).await;
-        }
-        if let Some(lock) = lock.upgrade() {
+    for batch in leases.chunks(BATCH) {
+        for lock in batch.iter().filter_map(Weak::upgrade) {
             recreate(lock.grant());
             lock.handle(Event::Recheck);
         }
+        pause_after(batch.len()).await;
     }
+    let watches = &client.plain_watches;
+    for batch in watches.ids().chunks(BATCH) {
+        batch.iter().for_each(|id| watches.with_grant(id, recreate));
+        let checks = join_all(batch.iter().map(|id| watches.check_one(&client, id, Duration::ZERO)));
+        tokio::join!(checks, pause_after(batch.len()));
+    }
+}
+
+async fn pause_after(checks: usize) {
+    tokio::time::sleep(TIME_PER_CHECK * checks as u32).await;
 }

@@ -113,8 +113,17 @@ impl PlainWatches {
 
     /// Restores each lock that the client's only server may have lost in a restart or a failover. Forgets those that are gone otherwise.
     pub(crate) async fn check(&self, client: &ClientContext) {
-        let ids: Vec<_> = self.locks.locked().keys().cloned().collect();
-        join_all(ids.iter().map(|id| self.check_one(client, id, Duration::ZERO))).await;
+        join_all(self.ids().iter().map(|id| self.check_one(client, id, Duration::ZERO))).await;
+    }
+
+    pub(super) fn ids(&self) -> Vec<WatchId> {
+        self.locks.locked().keys().cloned().collect()
+    }
+
+    /// Calls `action` with the lock, if it is still watched.
+    pub(super) fn with_grant(&self, id: &WatchId, action: impl FnOnce(Grant<'_>)) {
+        let Some(lock) = self.locks.locked().get(id).cloned() else { return };
+        action(Grant { keys: &lock.keys, token: &id.token, fence: lock.fence, label: "" });
     }
 
     /// Like [`PlainWatches::check`], for one lock. A check that fails is repeated for up to `retry_for`.

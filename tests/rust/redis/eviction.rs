@@ -107,7 +107,7 @@ mod every_version {
 }
 
 #[test]
-fn only_leases_are_refused_and_only_with_the_restart_guard() {
+fn only_locks_are_refused_and_only_with_the_restart_guard() {
     let server = limited("allkeys-lfu");
     let guarded = client(server.url());
     assert_eq!(guarded.semaphore("a", 2).unwrap().permit().acquire().unwrap_err().kind(), ErrorKind::Refused);
@@ -119,8 +119,8 @@ fn only_leases_are_refused_and_only_with_the_restart_guard() {
     let with = |options| Client::with_options(server.url(), options).unwrap();
     let exact = with(ClientOptions { exact_keys: Some(true), ..Default::default() });
     let drop_in = PlainLock::new(exact.as_ref(), vec!["job"], None, ms(100)).unwrap();
-    drop(block_on(drop_in.acquire(None, Some(ms(30_000)))).unwrap());
-    drop(block_on(drop_in.lease(ms(30_000))).unwrap());
+    assert!(block_on(drop_in.acquire(None, Some(ms(30_000)))).is_err_and(|error| error.kind() == ErrorKind::Refused));
+    assert!(block_on(drop_in.lease(ms(30_000))).is_err_and(|error| error.kind() == ErrorKind::Refused));
 
     let unguarded = with(ClientOptions { restart_guard: Some(false), ..Default::default() });
     assert!(unguarded.lock("a").acquire().unwrap().release().unwrap());

@@ -1,7 +1,7 @@
 //! Whether a server is suitable for locks. One that evicts keys in use, or whose scripts do not exclude each other, admits a second holder
 //! without any failure, and no client can prevent that. So its locks are refused from the first one, which shows the problem at deployment.
 
-use super::{checks::Imitation, gate::ServerTraits, info::Info};
+use super::{checks::Imitation, gate::ServerTraits, info::Info, info::is_safe_policy};
 
 /// Judges a server by its INFO. One that reports nothing is accepted.
 pub(super) fn traits(info: &Info) -> ServerTraits {
@@ -19,8 +19,7 @@ fn flaw(info: &Info) -> Option<String> {
              --lua-transaction-mode and set restart_guard to false"
                 .to_owned(),
         ),
-        // LRU spares a lock that its holder reads every second. No other policy is known to.
-        (None, Some(policy)) if !policy.ends_with("-lru") => {
+        (None, Some(policy)) if !is_safe_policy(policy) => {
             Some(format!("maxmemory-policy {policy} evicts held locks: use noeviction or an LRU policy, {OPT_OUT}"))
         }
         (None, _) => None,

@@ -80,7 +80,7 @@ impl Round {
             label: settings.label.as_deref().unwrap_or_default(),
             if_busy,
             new_lease_ttl: Some(settings.ttl),
-            needs_safe_server: !settings.is_drop_in(),
+            needs_safe_server: true,
             wait_deadline,
             background: false,
             is_claim: false,

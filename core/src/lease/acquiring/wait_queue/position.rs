@@ -95,7 +95,7 @@ impl QueuedAcquire<'_> {
                 label: self.label(),
                 if_busy,
                 new_lease_ttl: Some(self.settings.ttl),
-                needs_safe_server: !self.settings.is_drop_in(),
+                needs_safe_server: true,
                 wait_deadline: self.wait_deadline,
                 background: true,
                 is_claim,
