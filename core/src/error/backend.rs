@@ -43,6 +43,8 @@ pub(crate) enum Reason {
     LoginFailed,
     /// The server is full, is a replica, lacks replicas or cannot save its data.
     WritesRejected,
+    /// The server lets holders restore their locks first, for a few seconds.
+    GracePeriod,
     /// The server was behind another URL of the quorum until now.
     ChangedUrl,
     /// Another URL of the quorum leads to the same server.

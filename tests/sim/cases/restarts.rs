@@ -44,6 +44,20 @@ fn the_grace_period_is_two_seconds_or_half_the_ttl() {
 }
 
 #[test]
+fn a_quorum_waits_for_grace_periods_only_if_it_needs_those_servers() {
+    case(Quorum(3), async || {
+        let client = client_with(|it| it.restart_guard(false)).await;
+        advance(secs(2)).await;
+        server(0).restart_empty();
+        advance(ms(50)).await;
+        release(&takes(2..=6, client.lock("a").try_acquire()).await.unwrap().unwrap()).await;
+        advance(secs(3)).await;
+        servers().for_each(Server::restart_empty);
+        let _lease = takes(2_000..=2_150, client.lock("a").try_acquire()).await.unwrap().unwrap();
+    });
+}
+
+#[test]
 fn a_wait_that_ends_within_the_grace_period_names_it() {
     case(Single, async || {
         let (client, _lease) = holder().await;

@@ -35,6 +35,10 @@ const SPLIT_VOTE_OVERTIME: Duration = Duration::from_millis(100);
 /// After either timeout, retries continue while the rivals keep changing, up to this many rounds.
 const SPLIT_VOTE_ROUNDS: u32 = 20;
 
+/// How long a non-blocking acquire on a quorum retries while grace periods keep it from a majority, and the delay in between.
+const MAX_GRACE_WAIT: Duration = Duration::from_millis(2500);
+const GRACE_RETRY_DELAY: Duration = Duration::from_millis(100);
+
 /// Acquires the lock, waiting for up to `settings.wait`. Interrupts after `since` cancel the call.
 pub(crate) async fn acquire(
     client: &Arc<ClientState>,
@@ -109,6 +113,15 @@ impl AcquireState<'_> {
                     self.client.backends.iter().map(|backend| backend.connection().traffic().background.wait()),
                 );
                 let _ = tokio::time::timeout(self.client.backends[0].connection().timeout(), rollback).await;
+                continue;
+            }
+            if failed.reason == AttemptFailure::NoQuorum
+                && failed.round.lacks_only_servers_in_grace()
+                && self.is_non_blocking()
+                && started.elapsed() < MAX_GRACE_WAIT
+            {
+                drop(failed);
+                tokio::time::sleep(GRACE_RETRY_DELAY).await;
                 continue;
             }
             if !matches!(failed.reason, AttemptFailure::Busy { .. }) || failed.round.finds_holder().await {

@@ -19,7 +19,10 @@ use crate::lease::rollback::roll_back;
 use crate::quorum::fence_agreement::{FenceAgreement, Step};
 use crate::quorum::{in_flight::InFlight, per_server::PerServer, retry::timeout_at, votes};
 use crate::runtime::{clock::Moment, events};
-use crate::{error::backend::BackendError, options::LockSettings};
+use crate::{
+    error::backend::{BackendError, Reason},
+    options::LockSettings,
+};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -226,6 +229,12 @@ impl Round {
             let response = self.client.backends[server].raise_fence(grant, false, Urgency::default());
             self.raises.push(server, Box::pin(async move { Reply::Raise(fence, response.await) }));
         }
+    }
+
+    /// Whether a quorum has failed only because of grace periods. Its servers do not wait for theirs, since the others may suffice.
+    pub(super) fn lacks_only_servers_in_grace(&self) -> bool {
+        let mut errors = self.results.iter().flatten().filter_map(|result| result.as_ref().err()).peekable();
+        self.results.len() > 1 && errors.peek().is_some() && errors.all(|error| error.reason == Reason::GracePeriod)
     }
 
     /// Whether a server may still apply its request, until the rollback reaches it.

@@ -1,7 +1,7 @@
 //! [`Gate`]: facts go in, and decisions come out.
 
 use crate::backend::redis::layout::{Layout, cross_shard_error};
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -231,7 +231,7 @@ fn not_identified() -> BackendError {
 }
 
 fn in_grace_period() -> BackendError {
-    BackendError::not_sent(IN_GRACE_PERIOD)
+    BackendError::not_sent(IN_GRACE_PERIOD).because(Reason::GracePeriod)
 }
 
 fn guarded(left: Duration) -> BackendError {
