@@ -2,7 +2,7 @@
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
-use crate::backend::redis::memory::{MemoryServers, Server};
+use crate::backend::redis::memory::{InProcessServer, MemoryServers};
 use crate::error::{Error, LostReason, Result};
 use crate::lease::client_state::ClientState;
 use crate::lease::holding::machine::Event;
@@ -118,7 +118,7 @@ impl MemoryServer {
         Ok(all.filter(|client| client.backends.iter().any(|backend| backend.address() == url)).collect())
     }
 
-    fn update(&self, action: impl FnOnce(&mut Server)) -> Result<()> {
+    fn update(&self, action: impl FnOnce(&mut InProcessServer)) -> Result<()> {
         let process = runtime::process()?;
         let memory = MemoryServers::of(process)?;
         // Run client tasks afterwards, so that they immediately see the replies of a thawed server.

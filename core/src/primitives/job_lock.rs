@@ -6,8 +6,8 @@
 //! - An exclusive job acquires the plain lock, and then the write lock. It keeps both, so it also excludes the readers of other programs.
 //! - A shared job acquires its permit if it needs one, the plain lock, and a read lease. It then releases the plain lock.
 //!
-//! A lease may be broken during the wait for the next, so the servers confirm each one after the last wait. Earlier versions acquire the same
-//! locks in the same order. `tests/model/src/jobs.rs` checks the two together.
+//! A lease may be broken during the wait for the next, so the servers confirm each one after the last wait. `tests/model/src/jobs.rs` checks
+//! this protocol.
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;

@@ -16,11 +16,11 @@ pub(crate) struct Ballot<R> {
     pub results: PerServer<Option<Result<R, BackendError>>>,
     in_flight: InFlight<Result<R, BackendError>>,
     is_yes: fn(&R) -> bool,
-    guard: Option<RestartGuard>,
+    guard: Option<VoteDiscount>,
 }
 
 /// What a ballot needs to discount the votes of servers that may have lost their locks in a restart.
-struct RestartGuard {
+struct VoteDiscount {
     backends: Vec<Arc<dyn Backend>>,
     sent_at: Moment,
     /// For each server, whether its yes only shows that it does not object.
@@ -52,7 +52,7 @@ impl<R: Send + 'static> Ballot<R> {
     pub(crate) fn with_guard(context: &ClientContext, provisional: Vec<bool>, send: impl FnOnce() -> Self) -> Self {
         let guard = || {
             let (backends, sent_at) = (context.backends.to_vec(), context.clock.now());
-            RestartGuard { backends, sent_at, provisional, starts_lease: false }
+            VoteDiscount { backends, sent_at, provisional, starts_lease: false }
         };
         Ballot { guard: (context.backends.len() > 1).then(guard), ..send() }
     }
@@ -96,7 +96,7 @@ impl<R: Send + 'static> Ballot<R> {
             Err(_) => self.tally.failed += 1,
         }
         self.results[server] = Some(result);
-        if let Some(RestartGuard { backends, sent_at, starts_lease, .. }) = &self.guard {
+        if let Some(VoteDiscount { backends, sent_at, starts_lease, .. }) = &self.guard {
             // A no is not an objection here: a holder needs only its majority, and the other servers may have been granted to a waiter.
             let others = if self.tally.withheld == backends.len() { Others::Agree } else { Others::Absent };
             let wins = if *starts_lease { elected } else { upheld };

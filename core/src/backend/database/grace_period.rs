@@ -10,7 +10,7 @@ use crate::error::backend::BackendError;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const GRACE_PERIOD: Duration = Duration::from_secs(4);
+const PROMOTION_GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// How often a client with leases checks that its connection still leads to the same server.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -24,7 +24,8 @@ pub(super) struct GracePeriod {
 impl GracePeriod {
     /// A holder with a short TTL renews sooner, and the grant must outlast the delay.
     pub(super) fn of(request: &Acquire<'_>) -> GracePeriod {
-        let length = request.new_lease_ttl.map_or(Duration::ZERO, |ttl| GRACE_PERIOD.min(ttl.min(request.ttl) / 2));
+        let length =
+            request.new_lease_ttl.map_or(Duration::ZERO, |ttl| PROMOTION_GRACE_PERIOD.min(ttl.min(request.ttl) / 2));
         GracePeriod { length, wait_deadline: request.wait_deadline }
     }
 
@@ -48,6 +49,6 @@ pub(super) fn failure(cause: &str) -> BackendError {
 /// Converts the µs since a change, by the server's clock. They are negative if that clock has been set back.
 pub(crate) fn promoted_at(age_us: i64) -> Option<Instant> {
     Some(Duration::from_micros(age_us.unsigned_abs()))
-        .filter(|age| *age < GRACE_PERIOD)
+        .filter(|age| *age < PROMOTION_GRACE_PERIOD)
         .and_then(|age| Instant::now().checked_sub(age))
 }

@@ -31,7 +31,7 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(2100);
 /// The releases whose locks could still be on a server, oldest first. Recording one needs no allocation of its own.
 pub(crate) struct RecentReleases {
     capacity: usize,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<RememberedRelease>,
     /// The token and the lock key of each entry.
     bytes: VecDeque<u8>,
     /// The number of each token's newest entry, by the token's hash.
@@ -41,7 +41,7 @@ pub(crate) struct RecentReleases {
     forgotten_bytes: usize,
 }
 
-struct Entry {
+struct RememberedRelease {
     token_hash: u64,
     offset: usize,
     token_len: usize,
@@ -99,11 +99,17 @@ impl RecentReleases {
         self.bytes.extend(token);
         self.bytes.extend(keys.lock.as_bytes());
         let terms = Terms { mode: keys.mode, expires: now + ttl, delayed_until: now + delay };
-        self.entries.push_back(Entry { token_hash, offset, token_len: token.len(), key_len: keys.lock.len(), terms });
+        self.entries.push_back(RememberedRelease {
+            token_hash,
+            offset,
+            token_len: token.len(),
+            key_len: keys.lock.len(),
+            terms,
+        });
     }
 
     fn forget_oldest(&mut self) {
-        let Some(Entry { token_hash, token_len, key_len, .. }) = self.entries.pop_front() else { return };
+        let Some(RememberedRelease { token_hash, token_len, key_len, .. }) = self.entries.pop_front() else { return };
         if self.index.get(&token_hash) == Some(&self.forgotten) {
             self.index.remove(&token_hash);
         }
@@ -124,7 +130,7 @@ impl RecentReleases {
     /// Returns the releases whose locks may not have expired, newest first: a failover most likely undid those.
     pub(crate) fn unexpired(&self, now: Moment) -> VecDeque<Released> {
         let (mut bytes, mut releases) = (self.bytes.iter().copied(), VecDeque::new());
-        for &Entry { token_len, key_len, terms, .. } in &self.entries {
+        for &RememberedRelease { token_len, key_len, terms, .. } in &self.entries {
             let [token, key] = [token_len, key_len].map(|len| bytes.by_ref().take(len).collect::<Vec<_>>());
             if terms.expires > now {
                 releases.push_front(Released { token, key: String::from_utf8_lossy(&key).into_owned(), terms });

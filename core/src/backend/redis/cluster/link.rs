@@ -1,7 +1,7 @@
 //! [`Cluster`], which passes each call to the node that owns its key.
 
 use super::redirects::is_slot_unavailable;
-use super::state::Inner;
+use super::state::ClusterState;
 use super::table;
 use crate::backend::checks::{Examination, Finding, STEP_TIMEOUT, ok, unusable};
 use crate::backend::hash_tag::hash_slot;
@@ -30,12 +30,12 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// A single server or a cluster. It connects on first use, and closes when it is dropped.
-pub(crate) struct Cluster(Arc<Inner>);
+pub(crate) struct Cluster(Arc<ClusterState>);
 
 impl Cluster {
     /// `on_change` is called when a node has restarted or was replaced.
     pub(crate) fn new(url: Connector, setup: Setup, on_change: Arc<dyn Fn() + Send + Sync>) -> Cluster {
-        Cluster(Inner::new(url, setup, on_change))
+        Cluster(ClusterState::new(url, setup, on_change))
     }
 }
 
@@ -204,7 +204,7 @@ impl Connection for Cluster {
     }
 }
 
-impl Inner {
+impl ClusterState {
     /// Pings all nodes. Returns the slowest reply with the longest restart guard, or the error of a node that does not answer.
     async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {
         let deadline = Instant::now() + timeout;

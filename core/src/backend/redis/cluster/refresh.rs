@@ -6,7 +6,7 @@
 //! A node that is cut off from the others keeps answering with its last table. That is used only if no other node has a better one.
 
 use super::aliases;
-use super::state::Inner;
+use super::state::ClusterState;
 use super::table::{self, Node, Provisional, Shard};
 use crate::backend::redis::{reply::text, script::Call};
 use crate::error::backend::BackendError;
@@ -38,7 +38,7 @@ struct Snapshot {
     stale_source: Option<Location>,
 }
 
-impl Inner {
+impl ClusterState {
     /// Schedules a refresh, and starts the refresh task if necessary.
     pub(super) fn request_refresh(&self) {
         let mut task = self.refresh_task.locked();

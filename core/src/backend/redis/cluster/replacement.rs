@@ -3,9 +3,9 @@
 //! The client reaches the nodes at the addresses that they announce, so it would never look at the URL again. Two clusters have no node ID
 //! in common. See [`address_check`](crate::backend::supervisor::address_check) for when the client moves.
 
-use super::state::Inner;
+use super::state::ClusterState;
 use super::table::{Node, Shard, Table};
-use crate::backend::redis::connection::primary::{Destination, ServerId};
+use crate::backend::redis::connection::primary::{ServerDestination, ServerId};
 use crate::backend::redis::connection::{Connector, HANDSHAKE_TIMEOUT};
 use crate::backend::timeout::within;
 use crate::backend::{interface::Connection, redis::errors::send_command};
@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
-impl Inner {
+impl ClusterState {
     /// Returns when the URL has moved to another cluster.
     pub(super) async fn until_url_moved(&self) {
         let hosts = self.url.address.location.hosts().into_iter().map(|host| self.url.with_location(host.clone()));
@@ -24,36 +24,36 @@ impl Inner {
     }
 
     /// Finds out which cluster a new client would use.
-    async fn destination(&self, hosts: &[Connector]) -> Result<Destination, BackendError> {
+    async fn destination(&self, hosts: &[Connector]) -> Result<ServerDestination, BackendError> {
         if !self.table().was_read() {
             return self.destination_by_run_id(hosts).await;
         }
         // The client has left the URL's own node by now, so without node IDs every check would look like a move.
         if self.aliases.node_ids().is_empty() {
-            return Ok(Destination::Current);
+            return Ok(ServerDestination::Current);
         }
         let ids = first_success(hosts.iter().map(node_ids)).await?;
         let is_current = self.aliases.node_ids().iter().any(|known| ids.contains(known));
         let id = BuildHasherDefault::<DefaultHasher>::new().hash_one(ids.iter().min());
-        Ok(if is_current { Destination::Current } else { Destination::Other(ServerId::Cluster(id)) })
+        Ok(if is_current { ServerDestination::Current } else { ServerDestination::Other(ServerId::Cluster(id)) })
     }
 
     /// The same for a user that may not read the slot table. A node that the client has not used yet looks like another cluster, but a
     /// needless move costs only a grace period.
-    async fn destination_by_run_id(&self, hosts: &[Connector]) -> Result<Destination, BackendError> {
+    async fn destination_by_run_id(&self, hosts: &[Connector]) -> Result<ServerDestination, BackendError> {
         let mut nodes = self.nodes();
         nodes.extend(self.table().seed.clone());
         let known: Vec<_> =
             nodes.iter().filter(|node| node.server.is_cluster()).filter_map(|node| node.server.run_id()).collect();
         // A server that is not in a cluster checks its own address.
-        let Some(&first) = known.first() else { return Ok(Destination::Current) };
+        let Some(&first) = known.first() else { return Ok(ServerDestination::Current) };
         let found = join_all(hosts.iter().map(|host| host.destination(Some(first), None))).await;
         let is_unknown =
-            |it: &Destination| matches!(it, Destination::Other(ServerId::Run(run)) if !known.contains(run));
+            |it: &ServerDestination| matches!(it, ServerDestination::Other(ServerId::Run(run)) if !known.contains(run));
         if !found.iter().flatten().all(is_unknown) {
-            return Ok(Destination::Current);
+            return Ok(ServerDestination::Current);
         }
-        found.into_iter().reduce(Result::or).unwrap_or(Ok(Destination::Current))
+        found.into_iter().reduce(Result::or).unwrap_or(Ok(ServerDestination::Current))
     }
 
     /// Closes the connections to all nodes, and starts again from the URL. Returns the nodes that were in use.

@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use tokio::sync::{Notify, watch};
 
-pub(super) struct Inner {
-    pub this: Weak<Inner>,
+pub(super) struct ClusterState {
+    pub this: Weak<ClusterState>,
     /// The connector for the URL, from which those of the nodes are derived.
     pub url: Connector,
     pub traffic: Traffic,
@@ -36,10 +36,10 @@ pub(super) struct Inner {
     pub closed: AtomicBool,
 }
 
-impl Inner {
-    pub(super) fn new(url: Connector, setup: Setup, on_change: Arc<dyn Fn() + Send + Sync>) -> Arc<Inner> {
+impl ClusterState {
+    pub(super) fn new(url: Connector, setup: Setup, on_change: Arc<dyn Fn() + Send + Sync>) -> Arc<ClusterState> {
         Arc::new_cyclic(|this| {
-            let inner = Inner {
+            let inner = ClusterState {
                 this: this.clone(),
                 traffic: Traffic::new(&url),
                 url,

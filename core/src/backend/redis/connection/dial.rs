@@ -2,7 +2,7 @@
 
 use super::connector::{Connected, Connection, Connector};
 use super::hosts::Hosts;
-use super::primary::Destination;
+use super::primary::ServerDestination;
 use crate::backend::redis::sentinel::{self, Sentinels};
 use crate::error::backend::BackendError;
 use crate::net::tcp;
@@ -55,8 +55,10 @@ impl Route {
     }
 
     /// Finds out where the URL's sentinels would send a new client.
-    pub(crate) async fn sentinel_destination(&self) -> Result<Destination, BackendError> {
-        let Location::Sentinel { name, sentinels } = &self.address.location else { return Ok(Destination::Current) };
+    pub(crate) async fn sentinel_destination(&self) -> Result<ServerDestination, BackendError> {
+        let Location::Sentinel { name, sentinels } = &self.address.location else {
+            return Ok(ServerDestination::Current);
+        };
         self.sentinels.destination(&self.connector, name, self.hosts.connectors(&self.connector, sentinels)).await
     }
 

@@ -28,7 +28,7 @@ pub(crate) enum ServerId {
     Reported(u64),
 }
 
-pub(crate) type Destination = crate::backend::supervisor::address_check::Destination<ServerId>;
+pub(crate) type ServerDestination = crate::backend::supervisor::address_check::Destination<ServerId>;
 
 impl Connector {
     /// Like [`Connector::connect_shared`], but passes over the addresses of replicas. Connects to a replica if no primary is reachable.
@@ -61,14 +61,14 @@ impl Connector {
     }
 
     /// Finds out where the host leads now. `current` is the run ID of the server in use, if it reports one. With the connection
-    /// `in_use`, this also recognizes a [new server](Destination::New).
+    /// `in_use`, this also recognizes a [new server](ServerDestination::New).
     ///
     /// A virtual IP or a proxy moves without a change in DNS, so this opens a connection and closes it again.
     pub(crate) async fn destination(
         &self,
         current: Option<RunId>,
         in_use: Option<&MultiplexedConnection>,
-    ) -> Result<Destination, BackendError> {
+    ) -> Result<ServerDestination, BackendError> {
         // `None` stands for an address that needs no lookup.
         let peers: Vec<_> = match &self.address.location {
             Location::Tcp { host, port, .. } if host.parse::<IpAddr>().is_err() && !cfg!(quorlock_sim) => {
@@ -79,25 +79,27 @@ impl Connector {
         let own_peer = self.resolver.last_good().filter(|own| peers.contains(&Some(*own)));
         let Some(current) = current else {
             let other = peers.into_iter().flatten().min().filter(|_| own_peer.is_none());
-            return Ok(other.map_or(Destination::Current, |peer| Destination::Other(ServerId::Address(peer))));
+            return Ok(
+                other.map_or(ServerDestination::Current, |peer| ServerDestination::Other(ServerId::Address(peer)))
+            );
         };
         let attempts = peers.into_iter().map(|peer| async move { Ok((peer, self.primary_at(peer).await?)) });
         let (peer, found) = first_success(attempts).await?;
         let (is_current, id) = (|info: &Info| RunId::of(info) == current, ServerId::Run(RunId::of(&found)));
         Ok(if is_current(&found) {
-            Destination::Current
+            ServerDestination::Current
         } else if own_peer.is_some()
             && own_peer != peer
             && self.primary_at(own_peer).await.is_ok_and(|it| is_current(&it))
         {
-            Destination::Several
+            ServerDestination::Several
         } else if let Some(connection) = in_use.filter(|_| found.uptime < RECENT_START)
             // A replication ID changes when the first replica connects, so it is read now.
             && !timeout(HANDSHAKE_TIMEOUT, info::fetch_role(connection)).await.is_ok_and(|own| found.succeeds(&own))
         {
-            Destination::New(id)
+            ServerDestination::New(id)
         } else {
-            Destination::Other(id)
+            ServerDestination::Other(id)
         })
     }
 
@@ -146,14 +148,14 @@ impl Connector {
 #[cfg(all(test, unix))]
 mod tests {
     use super::*;
-    use crate::backend::redis::connection::test_servers::{Server, connector_for, once_resolved};
+    use crate::backend::redis::connection::test_servers::{TestServer, connector_for, once_resolved};
     use crate::runtime::sync::Locked;
     use std::sync::Mutex;
 
     #[tokio::test]
     async fn replicas_are_passed_over_unless_there_is_no_primary() {
         static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
-        let (replicas, primary) = ([Server::replica(&[]), Server::replica(&[])], Server::start(&[]));
+        let (replicas, primary) = ([TestServer::replica(&[]), TestServer::replica(&[])], TestServer::start(&[]));
         *ADDRESSES.locked() = vec![replicas[0].address, replicas[1].address, primary.address];
         let connector = connector_for("redis://server", |_, _| Ok(ADDRESSES.locked().clone()));
         let role = async || connector.connect_to_primary().await?.fetch_role().await.map(|info| info.role);
@@ -166,27 +168,29 @@ mod tests {
     #[tokio::test]
     async fn a_name_has_moved_only_if_none_of_its_addresses_leads_to_the_current_server() {
         static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
-        let (old, new, replica) = (Server::start(&[]), Server::start(&[]), Server::replica(&[]));
+        let (old, new, replica) = (TestServer::start(&[]), TestServer::start(&[]), TestServer::replica(&[]));
         *ADDRESSES.locked() = vec![old.address];
         let connector = connector_for("redis://server", |_, _| Ok(ADDRESSES.locked().clone()));
         let current =
             RunId::of(&once_resolved(async || connector.connect_to_primary().await?.fetch_role().await).await);
         let other =
-            Destination::Other(ServerId::Run(RunId::of(&connector.primary_at(Some(new.address)).await.unwrap())));
+            ServerDestination::Other(ServerId::Run(RunId::of(&connector.primary_at(Some(new.address)).await.unwrap())));
         for (addresses, with_info, without_info) in [
-            (vec![replica.address, old.address], Destination::Current, Destination::Current),
-            (vec![new.address, old.address], Destination::Several, Destination::Current),
-            (vec![new.address], other, Destination::Other(ServerId::Address(new.address))),
+            (vec![replica.address, old.address], ServerDestination::Current, ServerDestination::Current),
+            (vec![new.address, old.address], ServerDestination::Several, ServerDestination::Current),
+            (vec![new.address], other, ServerDestination::Other(ServerId::Address(new.address))),
             (
                 vec![replica.address, new.address],
                 other,
-                Destination::Other(ServerId::Address(new.address.min(replica.address))),
+                ServerDestination::Other(ServerId::Address(new.address.min(replica.address))),
             ),
         ] {
             *ADDRESSES.locked() = addresses;
             let found = once_resolved(async || connector.destination(Some(current), None).await).await;
             // On a slow machine, the second address may answer first.
-            assert!(found == with_info || (with_info, found) == (Destination::Several, Destination::Current));
+            assert!(
+                found == with_info || (with_info, found) == (ServerDestination::Several, ServerDestination::Current)
+            );
             assert_eq!(once_resolved(async || connector.destination(None, None).await).await, without_info);
         }
         assert_eq!(connector.resolver.last_good(), Some(old.address), "dedicated connections stay with the shared one");

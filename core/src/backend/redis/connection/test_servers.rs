@@ -9,20 +9,20 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub(super) struct Server {
+pub(super) struct TestServer {
     process: Child,
     pub address: SocketAddr,
     silent_primary: Option<TcpListener>,
 }
 
-impl Server {
-    pub(super) fn start(args: &[&str]) -> Server {
+impl TestServer {
+    pub(super) fn start(args: &[&str]) -> TestServer {
         for _ in 0..10 {
             let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
             let mut command = Command::new("redis-server");
             command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()]).args(args);
             let mut server =
-                Server { process: command.stdout(Stdio::null()).spawn().unwrap(), address, silent_primary: None };
+                TestServer { process: command.stdout(Stdio::null()).spawn().unwrap(), address, silent_primary: None };
             // It exits if another test has taken the port meanwhile.
             while server.process.try_wait().unwrap().is_none() {
                 if TcpStream::connect(address).is_ok() {
@@ -35,16 +35,16 @@ impl Server {
     }
 
     /// Starts a replica of a primary that never answers.
-    pub(super) fn replica(args: &[&str]) -> Server {
+    pub(super) fn replica(args: &[&str]) -> TestServer {
         let primary = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = primary.local_addr().unwrap().port().to_string();
-        let mut server = Server::start(&[&["--replicaof", "127.0.0.1", &port], args].concat());
+        let mut server = TestServer::start(&[&["--replicaof", "127.0.0.1", &port], args].concat());
         server.silent_primary = Some(primary);
         server
     }
 }
 
-impl Drop for Server {
+impl Drop for TestServer {
     fn drop(&mut self) {
         let _ = (self.process.kill(), self.process.wait());
     }

@@ -26,4 +26,4 @@ mod state;
 mod tests;
 
 pub(super) use shared::SharedGate;
-pub(super) use state::{Decision, Fact, GRACE_PERIOD, Gate, GateRequest, ServerTraits};
+pub(super) use state::{Fact, GRACE_PERIOD, Gate, GateDecision, GateRequest, ServerTraits};

@@ -68,7 +68,7 @@ pub(crate) struct GateRequest {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum GateDecision {
     Grant,
     /// Ask again at this time, or after the next fact.
     WaitUntil(Instant),
@@ -136,31 +136,35 @@ impl Gate {
         }
     }
 
-    pub(crate) fn decide(&self, request: &GateRequest, now: Instant) -> Decision {
+    pub(crate) fn decide(&self, request: &GateRequest, now: Instant) -> GateDecision {
         if request.needs_one_machine && self.layout == Some(Layout::Proxy) {
-            return Decision::Refuse(cross_shard_error());
+            return GateDecision::Refuse(cross_shard_error());
         }
         if let Some(objection) = self.objection(request) {
             let may_change = self.record == Record::Reading && now < request.reply_due;
-            return if may_change { Decision::WaitUntil(request.reply_due) } else { Decision::Refuse(objection) };
+            return if may_change {
+                GateDecision::WaitUntil(request.reply_due)
+            } else {
+                GateDecision::Refuse(objection)
+            };
         }
-        let Some(ttl) = request.lease_ttl else { return Decision::Grant };
+        let Some(ttl) = request.lease_ttl else { return GateDecision::Grant };
         if let Some(ends) = self.guard_ends.filter(|ends| now < *ends) {
-            return Decision::Refuse(guarded(ends - now));
+            return GateDecision::Refuse(guarded(ends - now));
         }
         let grace = GRACE_PERIOD.min(ttl / 2);
         let after_restart = match &self.restart {
             Restart::NoneSeen => None,
             Restart::Probing if now < request.reply_due => Some(now + grace),
-            Restart::Probing => return Decision::Refuse(in_grace_period()),
-            Restart::Unwritable(error) => return Decision::Refuse(error.clone()),
+            Restart::Probing => return GateDecision::Refuse(in_grace_period()),
+            Restart::Unwritable(error) => return GateDecision::Refuse(error.clone()),
             Restart::WritableSince(start) => Some(*start + grace),
         };
         match after_restart.max(self.announcement_ends).filter(|ends| now < *ends) {
-            Some(ends) if !request.can_wait_until(ends) => Decision::Refuse(in_grace_period()),
-            Some(ends) if self.restart == Restart::Probing => Decision::WaitUntil(ends.min(request.reply_due)),
-            Some(ends) => Decision::WaitUntil(ends),
-            None => self.wait_for_record(request, now).map_or(Decision::Grant, Decision::WaitUntil),
+            Some(ends) if !request.can_wait_until(ends) => GateDecision::Refuse(in_grace_period()),
+            Some(ends) if self.restart == Restart::Probing => GateDecision::WaitUntil(ends.min(request.reply_due)),
+            Some(ends) => GateDecision::WaitUntil(ends),
+            None => self.wait_for_record(request, now).map_or(GateDecision::Grant, GateDecision::WaitUntil),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Walks every state of the gate under every fact, and checks each decision against the table in the module's comment.
 
 use super::state::MAX_WAIT;
-use super::{Decision, Fact, GRACE_PERIOD, Gate, GateRequest, ServerTraits};
+use super::{Fact, GRACE_PERIOD, Gate, GateDecision, GateRequest, ServerTraits};
 use crate::backend::redis::layout::Layout;
 use crate::error::backend::BackendError;
 use std::collections::HashSet;
@@ -117,16 +117,16 @@ fn check(gate: &Gate, request: &GateRequest, start: Instant, earliest: Option<Du
     let mut now = request.asked;
     loop {
         match gate.decide(request, now) {
-            Decision::Grant => {
+            GateDecision::Grant => {
                 let expected = earliest.map(|earliest| request.asked.max(start + earliest));
                 assert_eq!(Some(now), expected, "granted at the wrong time: {}", context());
                 return;
             }
-            Decision::WaitUntil(end) => {
+            GateDecision::WaitUntil(end) => {
                 assert!(now < end && end <= request.asked + MAX_WAIT, "an endless wait: {}", context());
                 now = end;
             }
-            Decision::Refuse(error) => {
+            GateDecision::Refuse(error) => {
                 assert!(!error.maybe_applied, "a refused request was not sent: {}", context());
                 let Some(end) = earliest.map(|earliest| start + earliest) else { return };
                 assert!(now < end && !error.permanent, "a needless refusal: {}", context());

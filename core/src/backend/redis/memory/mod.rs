@@ -8,4 +8,4 @@ pub mod parts;
 mod resp;
 mod server;
 
-pub(crate) use server::{InProcessServer as Server, MemoryServers};
+pub(crate) use server::{InProcessServer, MemoryServers};

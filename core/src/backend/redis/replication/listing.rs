@@ -45,7 +45,6 @@ impl Replication {
         route: &Arc<Route>,
         timeouts: &Arc<AdaptiveTimeout>,
         settings: &Arc<ClientSettings>,
-        _demoted: &Arc<Notify>,
     ) -> Option<Arc<Replication>> {
         if !settings.one_url || settings.confirm_replicas == Some(0) {
             return None;

@@ -3,7 +3,7 @@
 use super::members::Members;
 use crate::backend::checks::Verdict;
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::gate::{Decision, Fact, Gate, GateRequest, SharedGate};
+use crate::backend::redis::gate::{Fact, Gate, GateDecision, GateRequest, SharedGate};
 use crate::backend::redis::{checks, info::Info};
 use crate::backend::{request::Repair, vote::Vote};
 use crate::error::backend::BackendError;
@@ -172,7 +172,7 @@ impl RestartGuard {
     }
 
     /// Asks the gate. The sentinels and the member list keep their own times, which are looked up first.
-    pub(crate) fn ask(&self, request: &GateRequest, route: &Route) -> Decision {
+    pub(crate) fn ask(&self, request: &GateRequest, route: &Route) -> GateDecision {
         let now = Instant::now();
         if self.members.strict && !self.members.is_quorum() {
             self.gate.report_quietly(Fact::Guarded { ends: now + self.young_for().unwrap_or_default() }, now);

@@ -4,7 +4,7 @@ use super::deadlines::{Deadlines, MAJORITY_TIMEOUT};
 use super::roster::{KnownSentinels, Signals};
 use super::session::{Report, SentinelSession};
 use super::tally;
-use crate::backend::redis::connection::primary::{Destination, ServerId};
+use crate::backend::redis::connection::primary::{ServerDestination, ServerId};
 use crate::backend::redis::connection::{Connected, Connector, Hosts};
 use crate::error::backend::BackendError;
 use crate::net::risks::{Check, Risk};
@@ -118,9 +118,9 @@ impl Sentinels {
         url: &Connector,
         name: &str,
         in_url: &[Arc<Connector>],
-    ) -> Result<Destination, BackendError> {
+    ) -> Result<ServerDestination, BackendError> {
         if self.roster.locked().chosen().is_none() {
-            return Ok(Destination::Current);
+            return Ok(ServerDestination::Current);
         }
         let found = Arc::new(Mutex::new(KnownSentinels::default()));
         found.locked().restart(in_url);
@@ -130,7 +130,7 @@ impl Sentinels {
         {
             let known = self.roster.locked();
             if known.chosen() == Some(&location) {
-                return Ok(Destination::Current);
+                return Ok(ServerDestination::Current);
             }
             tally::check_other_deployment(known.deployment(), found.locked().deployment()).map_err(unconfirmed)?;
         }
@@ -140,7 +140,7 @@ impl Sentinels {
             return Err(unconfirmed("the server is a replica"));
         }
         let id = BuildHasherDefault::<DefaultHasher>::new().hash_one(location.to_string());
-        Ok(Destination::Other(ServerId::Reported(id)))
+        Ok(ServerDestination::Other(ServerId::Reported(id)))
     }
 
     /// Records that a call waits for the dial, and needs `round_trips` more after it before its `deadline`.

@@ -1,6 +1,6 @@
 //! Delivers calls that nobody waits for. A release is sent on the same connection as the write that it undoes, or on the next one.
 
-use super::state::{Inner, Session};
+use super::state::{ServerState, Session};
 use crate::backend::redis::{errors::Outcome, priority::Priority, reply_shape::Shape, script::Call};
 use crate::backend::supervisor::admission::Lane;
 use crate::error::backend::BackendError;
@@ -10,11 +10,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Inner {
-    /// Like [`Inner::deliver`], but queues the call on the current connection before it returns, ahead of what the caller sends next.
+impl ServerState {
+    /// Like [`ServerState::deliver`], but queues the call on the current connection before it returns, ahead of what the caller sends next.
     /// Only a bulk call may have to wait for others of its kind.
     pub(super) fn start_delivery(
-        self: &Arc<Inner>,
+        self: &Arc<ServerState>,
         call: Arc<Call>,
         retry_for: Duration,
     ) -> BoxFuture<'static, Option<BackendError>> {

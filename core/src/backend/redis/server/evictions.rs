@@ -1,6 +1,6 @@
 //! Keeps held locks from an LRU eviction.
 
-use super::state::{Inner, Session};
+use super::state::{ServerState, Session};
 use crate::backend::redis::gate::Gate;
 use crate::backend::redis::memory_use::{MemoryUse, Pressure};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 /// How often a client with leases looks for evictions. The server's LRU clock has this resolution.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Inner {
+impl ServerState {
     /// Makes the client check its leases whenever the server has evicted keys, or is filling up. That keeps their keys among the most
     /// recently used, and notifies the holder of a lock that is gone. Runs for as long as the connection is in use.
     pub(super) async fn watch_evictions(&self, session: &Session) {

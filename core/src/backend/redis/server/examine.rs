@@ -1,6 +1,6 @@
 //! Reads what the checks need to know about one Redis server. It changes nothing there.
 
-use super::state::Inner;
+use super::state::ServerState;
 use crate::backend::checks::{Examination, Facts, Finding, STEP_TIMEOUT, fifo, ok, read_clock, risk_if, step};
 use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::redis::checks;
@@ -31,7 +31,7 @@ const LACKS_COMMANDS: Risk = Risk::new(
     "the user can run them on its other keys and channels too",
 );
 
-impl Inner {
+impl ServerState {
     /// `queue` is the queue of a test lock, which has no waiters.
     pub(super) async fn examine(&self, queue: &str) -> Examination {
         let (settings, session, sentinels, denied, clock, mut fifo, host) = tokio::join!(

@@ -3,13 +3,13 @@
 //! A client that tracks a prefix which no key has gets one message at each flush, and nothing else. That message does not name the
 //! database. The [record](super::grace_record) shows whether it was ours.
 
-use super::state::{Inner, Session};
+use super::state::{ServerState, Session};
 use crate::backend::redis::{errors::send_command, gate::Gate, layout::Layout};
 use crate::net::url::Location;
 use crate::options::Role;
 use crate::runtime::{events, sync::Locked};
 
-impl Inner {
+impl ServerState {
     /// Asks the server to report its flushes on this RESP3 connection. Without the permission, they go unnoticed.
     pub(super) async fn track_flushes(&self, session: &Session) {
         let (settings, gate) = (&self.settings, &self.guard.gate);

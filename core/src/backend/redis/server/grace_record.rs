@@ -3,7 +3,7 @@
 //! One key for each server has its term, and the start and length of its grace period. A new connection reads it, and the gate holds
 //! acquires back meanwhile.
 
-use super::state::{Inner, KnownRecord, RecordNews, Session};
+use super::state::{KnownRecord, RecordNews, ServerState, Session};
 use crate::backend::hash_tag::key_in_slot;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::errors::send_command;
@@ -33,7 +33,7 @@ const RECORD_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The reply to a GET of the record.
 type Stored = Result<Option<String>, BackendError>;
 
-impl Inner {
+impl ServerState {
     pub(super) fn keeps_grace_record(&self) -> bool {
         let settings = &self.settings;
         settings.one_url

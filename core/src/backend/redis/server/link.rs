@@ -1,6 +1,6 @@
 //! [`Server`], the handle to one Redis server.
 
-use super::state::Inner;
+use super::state::ServerState;
 use crate::backend::checks::Examination;
 use crate::backend::interface::Connection;
 use crate::backend::keys::Keys;
@@ -32,14 +32,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A member of a quorum, or a node of a cluster. It connects on first use, and closes when it is dropped.
-pub(crate) struct Server(Arc<Inner>);
+pub(crate) struct Server(Arc<ServerState>);
 
 impl Server {
     pub(crate) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> Server {
-        Server(Arc::new_cyclic(|inner: &Weak<Inner>| {
+        Server(Arc::new_cyclic(|inner: &Weak<ServerState>| {
             let inner = inner.clone();
             connector.on_flush = Arc::new(move || inner.upgrade().iter().for_each(|inner| inner.on_flush()));
-            Inner::new(connector, setup, guard)
+            ServerState::new(connector, setup, guard)
         }))
     }
 
@@ -62,7 +62,7 @@ impl Server {
         self.0.start().run_asking(call).await
     }
 
-    /// See [`Inner::start_delivery`].
+    /// See [`ServerState::start_delivery`].
     pub(crate) fn deliver(&self, call: Arc<Call>, retry_for: Duration) -> BoxFuture<'static, Option<BackendError>> {
         self.0.start_delivery(call, retry_for)
     }

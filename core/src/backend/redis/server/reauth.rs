@@ -3,14 +3,14 @@
 //! Azure closes a connection when its token expires, and ElastiCache after twelve hours, unless it sends AUTH with a new token. A
 //! rejected AUTH leaves the connection as it was.
 
-use super::state::Inner;
+use super::state::ServerState;
 use crate::backend::redis::errors::send_command;
 use crate::net::credentials::CredentialCache;
 use crate::runtime::events;
 use redis::aio::MultiplexedConnection;
 use std::sync::Arc;
 
-impl Inner {
+impl ServerState {
     /// Runs for as long as the connection is in use.
     pub(super) async fn reauthenticate(&self, connection: &MultiplexedConnection, cache: &Arc<CredentialCache>) {
         let (mut credentials, mut accepted, mut has_warned) = (cache.latest(), None, false);

@@ -1,7 +1,7 @@
 //! The [`Transport`] of a Redis server: dials, and monitors the connection until it must be replaced.
 
-use super::state::{Inner, Session};
-use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
+use super::state::{ServerState, Session};
+use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::ServerDestination};
 use crate::backend::redis::{
     errors::send_command, gate::Fact, info::Info, restart_guard::Identification, script::Call,
 };
@@ -33,7 +33,7 @@ const OLD_CONNECTION_HEAD_START: Duration = Duration::from_millis(50);
 /// A connection, and the identity of its server if the restart guard needed that first.
 type Identified = (Connected, Option<Identification>);
 
-impl Transport for &Arc<Inner> {
+impl Transport for &Arc<ServerState> {
     type Opened = Identified;
 
     /// If the dial takes long, the server is marked as down, so that no call waits while it continues.
@@ -94,16 +94,16 @@ impl Transport for &Arc<Inner> {
     }
 }
 
-impl Inner {
+impl ServerState {
     /// Spawns the connection task, unless it is running.
-    pub(super) fn start(self: &Arc<Inner>) -> &Arc<Inner> {
+    pub(super) fn start(self: &Arc<ServerState>) -> &Arc<ServerState> {
         if !self.started.swap(true, Ordering::Relaxed) {
             self.process.spawn(self.clone().keep_connected());
         }
         self
     }
 
-    async fn keep_connected(self: Arc<Inner>) {
+    async fn keep_connected(self: Arc<ServerState>) {
         let _following = matches!(self.route.address.location, Location::Sentinel { .. })
             .then(|| self.process.executor.spawn(self.clone().follow_sentinels()));
         self.supervisor.run(&self).await;
@@ -241,7 +241,7 @@ impl Inner {
         let check = || async {
             let current = *self.run_id.locked();
             if self.guard.is_cluster() {
-                Ok(Destination::Current)
+                Ok(ServerDestination::Current)
             } else {
                 self.route.destination(current, Some(&session.connection)).await
             }
@@ -254,7 +254,7 @@ impl Inner {
 
     /// Moves to another deployment whenever the URL's sentinels have. It also runs between connections, because the learned sentinels may
     /// keep reporting a primary that has been shut down.
-    async fn follow_sentinels(self: Arc<Inner>) {
+    async fn follow_sentinels(self: Arc<ServerState>) {
         loop {
             self.address_check.until_moved(self.address(), || self.route.sentinel_destination()).await;
             self.route.sentinels.reset();
@@ -294,7 +294,7 @@ impl Inner {
 
     /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.
     fn start_serving(
-        self: &Arc<Inner>,
+        self: &Arc<ServerState>,
         session: &Session,
         protocol: ProtocolVersion,
         standing: Option<Identification>,

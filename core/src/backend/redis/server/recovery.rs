@@ -1,6 +1,6 @@
 //! The restart guard's work on a connection: finding out when a restarted server accepts writes, and keeping its roster.
 
-use super::state::{Inner, Session};
+use super::state::{ServerState, Session};
 use crate::backend::redis::{connection::HANDSHAKE_TIMEOUT, gate::Gate, script::Call};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// The shortest and the longest delay between probes. In between it is a twentieth of the time waited so far.
 const PROBE_DELAY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-impl Inner {
+impl ServerState {
     /// Runs for as long as the connection is in use.
     pub(super) async fn run_restart_guard(&self, Session { connection, health, .. }: &Session) {
         let grace = async {

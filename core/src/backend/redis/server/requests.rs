@@ -1,6 +1,6 @@
 //! Single requests on the shared connection and their timeouts, pings, and the way to a dedicated connection.
 
-use super::state::{Inner, Session};
+use super::state::{ServerState, Session};
 use crate::backend::redis::errors::classify;
 use crate::backend::redis::{gate::Gate, info, layout::Layout, link::Dedicated, sentinel};
 use crate::backend::reply::Pong;
@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-impl Inner {
+impl ServerState {
     /// Lets a call that finds no connection wait for the credential provider first, unless the program has set `server_timeout`. A cloud
     /// SDK can need seconds for its first token.
     pub(super) async fn await_credentials(&self) {

@@ -1,6 +1,6 @@
 //! Refuses to create a key that a full cache would evict before its time, such as a finished job's result or a sold-out counter.
 
-use super::state::Inner;
+use super::state::ServerState;
 use crate::backend::redis::{gate::Gate, memory_use::MemoryUse};
 use crate::error::backend::BackendError;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// How long one reading of the server's memory is used.
 const READING_LIFETIME: Duration = Duration::from_secs(1);
 
-impl Inner {
+impl ServerState {
     /// See [`Values::check_retention`](crate::backend::interface::Values::check_retention). A server that does not answer passes.
     pub(super) async fn check_retention(&self, lifetime: Option<Duration>) -> Result<(), BackendError> {
         let gate = &self.guard.gate;

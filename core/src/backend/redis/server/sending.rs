@@ -2,9 +2,9 @@
 //!
 //! After any wait, and before a resend, the steps begin again, because the connection or the gate may have changed.
 
-use super::state::{Inner, Session};
+use super::state::{ServerState, Session};
 use crate::backend::redis::errors::{Outcome, connection_lost};
-use crate::backend::redis::gate::{Decision, Gate, GateRequest};
+use crate::backend::redis::gate::{Gate, GateDecision, GateRequest};
 use crate::backend::redis::layout::Layout;
 use crate::backend::redis::{priority::Priority, reply::Reply, reply_shape::Shape, script::Call, sentinel};
 use crate::backend::supervisor::admission::Permit;
@@ -29,7 +29,7 @@ enum Routing {
 
 /// One call on its way to one server.
 struct Sending<'a> {
-    server: &'a Inner,
+    server: &'a ServerState,
     call: &'a Call,
     routing: Routing,
     permit: Option<Permit>,
@@ -49,7 +49,7 @@ struct Sending<'a> {
     held_back: Duration,
 }
 
-impl Inner {
+impl ServerState {
     /// Runs a call, and returns the primary's reply once the replicas have what it has written.
     pub(super) fn run(&self, call: &Call) -> impl Future<Output = Result<Reply, BackendError>> {
         self.run_routed(call, Routing::Owner)
@@ -78,7 +78,7 @@ impl Inner {
 }
 
 impl<'a> Sending<'a> {
-    fn new(server: &'a Inner, call: &'a Call, routing: Routing, permit: Option<Permit>) -> Sending<'a> {
+    fn new(server: &'a ServerState, call: &'a Call, routing: Routing, permit: Option<Permit>) -> Sending<'a> {
         let (started, timeouts) = (Instant::now(), &server.timeouts);
         let timeout = timeouts.for_request(call.new_lease_ttl, call.background);
         let allowance =
@@ -115,7 +115,7 @@ impl<'a> Sending<'a> {
             }
             let request = self.gate_request(&session);
             if let Some(request) = &request
-                && server.guard.ask(request, &server.route) != Decision::Grant
+                && server.guard.ask(request, &server.route) != GateDecision::Grant
             {
                 Box::pin(self.wait_at_gate(&session, request)).await?;
                 continue;
@@ -188,9 +188,9 @@ impl<'a> Sending<'a> {
         let server = self.server;
         let changed = server.guard.gate.changed();
         let end = match server.guard.ask(request, &server.route) {
-            Decision::Grant => return Ok(()),
-            Decision::WaitUntil(end) => end,
-            Decision::Refuse(error) => return Err(error),
+            GateDecision::Grant => return Ok(()),
+            GateDecision::WaitUntil(end) => end,
+            GateDecision::Refuse(error) => return Err(error),
         };
         let (began, began_on_lease_clock, replies) = (Instant::now(), SystemClock.now(), session.health.replies());
         // Calls that need not wait must not run out of permits.

@@ -37,7 +37,7 @@ use tokio::time::{Instant, timeout_at};
 const UNRESPONSIVE_AFTER: u32 = 2;
 const BACKOFF: Backoff = Backoff::from_millis(10, 100);
 
-pub(super) struct Inner {
+pub(super) struct ServerState {
     pub supervisor: Supervisor<Session>,
     /// The client's notification channel.
     pub channel: String,
@@ -150,12 +150,12 @@ impl Session {
     }
 }
 
-impl Inner {
-    pub(super) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> Inner {
+impl ServerState {
+    pub(super) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> ServerState {
         let demotion = Arc::new(Demotion::new(&setup.settings.prefix));
         connector.on_message = demotion.intercept(connector.on_message);
         let pool = Arc::new(Pool::for_transactions(demotion.noticed.clone(), &connector));
-        Inner {
+        ServerState {
             supervisor: Supervisor::new(&connector, Admission::new(MAX_IN_FLIGHT), BACKOFF),
             channel: setup.channel.clone(),
             process: connector.process,
@@ -188,13 +188,7 @@ impl Inner {
         let health = Health {
             last_reply: AtomicU64::new(SystemClock.now().0),
             _reservation: identity.and_then(|it| it.reservation.clone()),
-            replication: Replication::new(
-                &connection,
-                &self.route,
-                &self.timeouts,
-                &self.settings,
-                &self.demotion.noticed,
-            ),
+            replication: Replication::new(&connection, &self.route, &self.timeouts, &self.settings),
             ..Health::default()
         };
         Session { connection, generation, opened: Instant::now(), health: Arc::new(health) }
@@ -292,7 +286,7 @@ impl Inner {
         !matches!(self.ready(), Some(Err(_)))
     }
 
-    /// Like [`Inner::ready`], but waits for the connection until `timeout` after `started`.
+    /// Like [`ServerState::ready`], but waits for the connection until `timeout` after `started`.
     pub(super) async fn wait_for_session(&self, started: Instant, timeout: Duration) -> Result<Session, BackendError> {
         // A fixed timeout also covers the request.
         let round_trips = if self.timeouts.is_fixed() { REQUEST_ROUND_TRIPS } else { 0 };

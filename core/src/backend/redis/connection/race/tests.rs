@@ -1,6 +1,6 @@
 use super::super::connector::HANDSHAKE_TIMEOUT;
 use super::super::peer::TURN;
-use super::super::test_servers::{Server, connector_for, once_resolved};
+use super::super::test_servers::{TestServer, connector_for, once_resolved};
 use super::*;
 use crate::runtime::sync::Locked;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -42,7 +42,7 @@ impl Logins {
     }
 
     /// Returns another address for `server`, at which each request takes `delay` longer.
-    async fn proxy(&self, server: &Server, delay: Duration) -> SocketAddr {
+    async fn proxy(&self, server: &TestServer, delay: Duration) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, server, logins) = (listener.local_addr().unwrap(), server.address, self.0.clone());
         tokio::spawn(async move {
@@ -66,7 +66,7 @@ impl Logins {
         address
     }
 
-    async fn proxies(&self, count: usize, server: &Server, delay: Duration) -> Vec<SocketAddr> {
+    async fn proxies(&self, count: usize, server: &TestServer, delay: Duration) -> Vec<SocketAddr> {
         futures_util::future::join_all((0..count).map(|_| self.proxy(server, delay))).await
     }
 }
@@ -88,7 +88,7 @@ async fn dial_sentinel(connector: &Connector) -> SocketAddr {
 #[tokio::test]
 async fn a_frozen_address_is_passed_over_before_its_handshake_times_out() {
     for (password, args) in [(None, &[][..]), (Some(PASSWORD), &PROTECTED[..])] {
-        let (first, replica, primary) = (frozen(), Server::replica(args), Server::start(args));
+        let (first, replica, primary) = (frozen(), TestServer::replica(args), TestServer::start(args));
         let started = Instant::now();
         let addresses = [first.0, replica.address, primary.address];
         assert_eq!(dial(&name(password, &addresses)).await.unwrap(), primary.address);
@@ -104,7 +104,7 @@ async fn a_near_replica_does_not_overtake_a_distant_primary() {
     let (protected, without_info) = (&PROTECTED[..], &["--rename-command", "INFO", ""][..]);
     // The last replica refuses a client that has no password.
     for (on_primary, on_replica) in [(&[][..], &[][..]), (without_info, without_info), (&[], protected)] {
-        let (primary, replica) = (Server::start(on_primary), Server::replica(on_replica));
+        let (primary, replica) = (TestServer::start(on_primary), TestServer::replica(on_replica));
         let distant = Logins::default().proxy(&primary, DISTANT).await;
         assert_eq!(dial(&name(None, &[distant, replica.address])).await.unwrap(), distant, "{on_replica:?}");
     }
@@ -112,7 +112,7 @@ async fn a_near_replica_does_not_overtake_a_distant_primary() {
 
 #[tokio::test]
 async fn a_near_sentinel_that_was_passed_over_does_not_overtake_a_distant_one() {
-    let server = Server::start(&[]);
+    let server = TestServer::start(&[]);
     let distant = Logins::default().proxy(&server, DISTANT).await;
     let connector = name(None, &[server.address, distant]);
     assert_eq!(dial_sentinel(&connector).await, server.address);
@@ -122,7 +122,7 @@ async fn a_near_sentinel_that_was_passed_over_does_not_overtake_a_distant_one() 
 
 #[tokio::test]
 async fn distant_addresses_get_one_login_whether_or_not_it_is_refused() {
-    let server = Server::start(&PROTECTED);
+    let server = TestServer::start(&PROTECTED);
     for password in [PASSWORD, "wrong"] {
         for round_trip in [Duration::ZERO, DISTANT] {
             let logins = Logins::default();
@@ -135,7 +135,7 @@ async fn distant_addresses_get_one_login_whether_or_not_it_is_refused() {
 
 #[tokio::test]
 async fn a_near_primary_neither_overtakes_a_slow_one_nor_gets_a_login() {
-    let server = Server::start(&PROTECTED);
+    let server = TestServer::start(&PROTECTED);
     for password in [PASSWORD, "wrong"] {
         let logins = Logins::default();
         let addresses = [logins.proxy(&server, DISTANT).await, logins.proxy(&server, Duration::ZERO).await];
@@ -146,7 +146,7 @@ async fn a_near_primary_neither_overtakes_a_slow_one_nor_gets_a_login() {
 
 #[tokio::test]
 async fn behind_a_frozen_address_a_refused_password_goes_to_no_further_one() {
-    let (first, server, logins) = (frozen(), Server::start(&PROTECTED), Logins::default());
+    let (first, server, logins) = (frozen(), TestServer::start(&PROTECTED), Logins::default());
     let addresses = [vec![first.0], logins.proxies(7, &server, Duration::ZERO).await].concat();
     let error = dial(&name(Some("wrong"), &addresses)).await.unwrap_err();
     assert_eq!((error.permanent, logins.count()), (true, 1), "{error:?}");
@@ -167,7 +167,7 @@ async fn closing(reply: &'static str) -> SocketAddr {
 #[tokio::test]
 async fn addresses_that_are_full_or_close_the_connection_are_passed_over() {
     for (password, args) in [(None, &[][..]), (Some(PASSWORD), &PROTECTED[..])] {
-        let (replica, primary) = (Server::replica(args), Server::start(args));
+        let (replica, primary) = (TestServer::replica(args), TestServer::start(args));
         let sick = [closing("-ERR max number of clients reached\r\n").await, closing("").await];
         for first in [&sick[..1], &sick[1..], &sick, &[sick[0], replica.address, sick[1]]] {
             let addresses = [first, &[primary.address]].concat();
