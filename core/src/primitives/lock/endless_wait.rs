@@ -40,7 +40,7 @@ pub(super) fn as_deadlock(error: Error) -> Error {
     let deadlock = Error::about(ErrorKind::Busy, head, reason)
         .with_name(error.name().unwrap_or_default())
         .with_label(error.label())
-        .with_servers(error.servers().to_vec())
+        .with_servers(error.reports().clone())
         .with_attempts(error.attempts(), error.elapsed())
         .with_deadlock();
     if error.is_counted() { deadlock.counted() } else { deadlock }
