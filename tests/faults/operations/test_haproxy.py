@@ -1,4 +1,4 @@
-"""A former primary behind HAProxy calls itself a primary until the sentinels demote it. See docs/failover.md."""
+"""A former primary behind HAProxy calls itself a primary until the sentinels demote it. See docs/switching-servers.md."""
 
 import contextlib
 import re
