@@ -77,7 +77,7 @@ class RunOnce(BaseRunOnce):
         work = caller.pending_run(self._client, self.name, _quorlock.RunOnce)
         if work is not None and work.kept is not None and (lease := work.kept.nest()) is not None:
             return lease
-        return _blocked_loop.wait(self._native, caller.limited(self._native.begin))
+        return caller.wait(self._native, self._native.begin)
 
     def _uncommitted_result(self, caller: _django.Caller | None) -> _codec.Stored | None:
         work = caller.pending_run(self._client, self.name, _quorlock.RunOnce) if caller is not None and self._stores_result else None

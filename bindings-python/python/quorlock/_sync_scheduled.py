@@ -98,7 +98,7 @@ class ScheduledJob(BaseScheduledJob):
         caller.end_failed_runs(self._client, self.name, _quorlock.ScheduledJob)
         work = caller.pending_run(self._client, self.name, _quorlock.ScheduledJob)
         if work is None or (uncommitted := work.run) is None:
-            return _blocked_loop.wait(self._native, caller.limited(self._native.begin))
+            return caller.wait(self._native, self._native.begin)
         begun = _blocked_loop.wait(self._native, self._native.without_waiting().begin)
         if isinstance(begun, _quorlock.JobRun):
             return begun  # The uncommitted run has lost its lease.
@@ -133,7 +133,8 @@ class ScheduledJob(BaseScheduledJob):
         """
         _events.ensure_listening()
         caller = _django.caller()
-        _blocked_loop.wait(self._native, self._native.forget if caller is None else caller.limited(self._native.forget))
+        wait = _blocked_loop.wait if caller is None else caller.wait
+        wait(self._native, self._native.forget)
 
     def __call__(self, function: Callable[P, R]) -> ScheduledFunction[P, R]:
         """Decorate a function so that each call goes through this job's `run`. It can get its run from `current_run`."""

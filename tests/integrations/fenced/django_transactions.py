@@ -438,6 +438,13 @@ class Jobs(Checks, unittest.TestCase):
                 assert not self.free()
                 assert job.run(deposit) == "booked"
 
+    def test_a_job_does_not_wait_for_a_kept_lock_of_its_name(self):
+        with transaction.atomic():
+            locks.locked(self.name)(deposit)()
+            with self.assertRaises(DeadlockError) as raised:
+                self.job(wait=600).run(deposit)
+            assert "on_commit" in raised.exception.__notes__[0]
+
     def test_a_job_without_keep_runs_at_every_call(self):
         with transaction.atomic():
             assert [self.job(keep=0).attempt(deposit).how for _ in range(3)] == ["ran"] * 3

@@ -1,16 +1,18 @@
 """The open transactions of the calling thread, and how they change its acquires."""
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from .. import _quorlock
+from .._blocks import _blocked_loop
 from .._errors import DeadlockError
-from .._quorlock import Call, Client, Lease, Lock
+from .._quorlock import Call, Client, Lease, Lock, RunOnce, ScheduledJob
 from ._transactions import Watcher, is_in_transaction, watcher_of
 from ._work import Work
 
-_KEPT = "The caller's Django transaction keeps each lock under which it has written, until it commits or rolls back."
+_KEPT = "The caller's Django transaction has written under this lock, and keeps it until it ends: make this call in transaction.on_commit."
 _is_watching = False
 
 
@@ -25,28 +27,20 @@ class Caller:
         """Follow the writes under a lease that was just acquired."""
         return Work(lease, [*self._watchers], job)
 
-    def limited[T](self, start: Callable[[list[int]], Call[T]]) -> Callable[[list[int]], Call[T]]:
-        """Wrap the start of an acquire, so that it cannot wait for ever for this caller's own rows or locks."""
-        if not self._transactions:
-            return start
-        numbers = [_quorlock.IN_TRANSACTION, *(transaction.number for transaction in self._transactions)]
-        return lambda blocks: start([*blocks, *numbers])
+    def wait[T](self, lock: Lock | RunOnce | ScheduledJob, start: Callable[[list[int]], Call[T]]) -> T:
+        """Run a blocking acquire so that it cannot wait for ever for this caller's own rows or locks."""
+        numbers = [_quorlock.IN_TRANSACTION, *(each.number for each in self._transactions)] if self._transactions else []
+        with self._explaining_deadlock():
+            return _blocked_loop.wait(lock, lambda blocks: start([*blocks, *numbers]))
 
     def acquire(self, lock: Lock, acquire: Callable[[Lock], Lease | None]) -> Work | None:
         """Borrow those of the lock's names that this caller keeps, and `acquire` the others. Return None if that does."""
         names = lock.names
         # Joining a multi-lock would change a job's fencing token.
         kept = [work for name in names for work in self._kept(name) if work.job is None or len(names) == 1]
-        try:
-            return self._acquire(lock, acquire, kept)
-        except DeadlockError as error:
-            if error.name is not None and self._kept(error.name):
-                error.add_note(_KEPT)
-            raise
-
-    def _acquire(self, lock: Lock, acquire: Callable[[Lock], Lease | None], kept: list[Work]) -> Work | None:
         levels = [work.kept for work in kept if work.kept is not None]
-        indices, rest = lock.find_lenders(levels, self._open_leases()) if levels else ([], lock)
+        with self._explaining_deadlock():
+            indices, rest = lock.find_lenders(levels, self._open_leases()) if levels else ([], lock)
         if not indices:
             lease = acquire(lock)
             return None if lease is None else self.track(lease)
@@ -82,6 +76,15 @@ class Caller:
     def call_at_end(self, callback: Callable[[], object]) -> None:
         """Call `callback` when one of the transactions that keep a lock has ended."""
         next(each for each in self._transactions if each.kept).afterwards.append(callback)
+
+    @contextmanager
+    def _explaining_deadlock(self) -> Iterator[None]:
+        try:
+            yield
+        except DeadlockError as error:
+            if error.name is not None and self._kept(error.name):
+                error.add_note(_KEPT)
+            raise
 
     def _runs(self, client: Client, name: str, job: type) -> list[Work]:
         return [work for work in self._kept(name) if work.job is job and work.lease.belongs_to(client)]
