@@ -84,7 +84,7 @@ class SelfCallTest {
 
         public void run(long[] ids, int[] counts, double share, String kind, Object any) {
             Stock alias = this;
-            synchronized (Stock.class) {
+            synchronized (ComplexArguments.class) {
                 try {
                     total = Long.parseLong(kind);
                 } catch (NumberFormatException notANumber) {
