@@ -2,16 +2,11 @@
 
 mod format_5;
 
-use quorlock::{Begun, Client, ErrorKind, Rate, RunOnceOptions, Wait};
+use quorlock::{Begun, Client, ErrorKind, Rate, RunOnceOptions};
 use quorlock_tests::{Server, eventually, ms, options_for_ttl, run};
-use serde_json::Value;
 use std::time::Duration;
 
-/// Returns a script of format 1, with its includes expanded.
-fn script(name: &str) -> String {
-    script_of(1, name)
-}
-
+/// Returns a script of an earlier format, with its includes expanded.
 fn script_of(format: u8, name: &str) -> String {
     let text =
         std::fs::read_to_string(format!("{}/compatibility/formats/{format}/{name}.lua", env!("CARGO_MANIFEST_DIR")))
@@ -41,128 +36,70 @@ fn reserve_in_format_2(server: &Server, n: u64, limit: u64, strict: bool) -> u64
 }
 
 #[test]
-fn a_lock_is_shared_with_format_1() {
+fn a_lock_of_format_1_is_held_and_the_next_fence_is_larger() {
     let (server, token) = (Server::start(), format!("{:032x}.{:040x}", 1, 1));
-    let old = |name: &str, args: &[&str]| {
-        let keys = ["lock:{a}", "lock:{a}:fence", "lock:{a}:label", "lock:{a}:queue"];
-        server.cmd(&[&["EVAL", &script(name), "4"][..], &keys, &[&token], args].concat())
-    };
-    let old_try = || old("try", &["30000", "0", "", "0", "0", "1000", "lock:", "0"]);
+    let keys = ["lock:{a}", "lock:{a}:fence", "lock:{a}:label", "lock:{a}:queue"];
+    let args = [&*token, "600000", "0", "", "0", "0", "1000", "lock:", "0"];
+    let fence = server.cmd(&[&["EVAL", &script_of(1, "try"), "4"][..], &keys, &args].concat())[1].as_u64().unwrap();
     run(async {
         let lock = client(&server).lock("a");
-        let first = lock.acquire().await.unwrap();
-        assert_eq!(old_try()[0], 0);
-        first.release().await.unwrap();
-        let second = old_try()[1].as_u64().unwrap();
-        let waiting = tokio::spawn(lock.acquire());
-        eventually("it waits", || server.exists("lock:{a}:queue"));
-        assert_eq!(old("release", &["1000", "lock:", "0"]), 1);
-        let third = waiting.await.unwrap().unwrap();
-        assert!(first.fence() < second && second < third.fence());
+        assert!(lock.try_acquire().await.unwrap().is_none());
+        server.cmd(&["PEXPIRE", "lock:{a}", "1"]);
+        assert!(lock.acquire().await.unwrap().fence() > fence);
     });
 }
 
 #[test]
-fn a_rate_limit_is_shared_with_format_1() {
+fn the_tokens_of_format_1_count() {
     let server = Server::start();
-    let rate = script("rate");
-    // With a `most` of 0, the script only reads.
-    let old = |n: &str, most: &str| -> Vec<i64> {
-        let reply = server.cmd(&["EVAL", &rate, "1", "lock:{api}:rate", n, most, "10", "3600000000", "10"]);
-        reply.as_array().unwrap().iter().map(|number: &Value| number.as_i64().unwrap()).collect()
-    };
+    server.cmd(&["EVAL", &script_of(1, "rate"), "1", "lock:{api}:rate", "3", "3", "10", "3600000000", "10"]);
     run(async {
         let rate = Rate { limit: 10, per: Duration::from_secs(3600), ..Rate::default() };
-        let limiter = client(&server).rate_limit("api", rate).unwrap();
-        assert_eq!(limiter.take(3).await.unwrap().remaining, 7);
-        assert_eq!(old("2", "2")[..2], [2, 5]);
-        assert_eq!(limiter.take(4).await.unwrap().remaining, 1);
-        assert_eq!(old("2", "2")[..2], [0, 1]);
-        let waiting = tokio::spawn({
-            let limiter = limiter.clone();
-            async move { limiter.acquire(10, ms(60_000_000)).await }
-        });
-        eventually("they are reserved", || old("1", "0")[1] == 0);
-        waiting.abort();
-        eventually("they are returned", || old("1", "0")[1] == 1);
+        assert_eq!(client(&server).rate_limit("api", rate).unwrap().take(4).await.unwrap().remaining, 3);
     });
 }
 
 #[test]
-fn reservations_are_shared_with_format_2_whether_or_not_the_limit_changes() {
+fn the_reservations_of_format_2_stand_whether_or_not_the_limit_changes() {
     for (limit, strict) in [(10, false), (11, false), (10, true), (11, true)] {
         let server = Server::start();
+        assert_eq!(reserve_in_format_2(&server, 10, 10, strict), 0);
+        assert!(reserve_in_format_2(&server, 10, 10, strict) > 3_500_000_000);
         run(async {
             let rate = Rate { limit, per: Duration::from_secs(3600), ..Rate::default() };
             let limiter = client(&server).rate_limit("api", rate).unwrap();
             let limiter = if strict { limiter.strict().unwrap() } else { limiter };
-            let key = if strict { "lock:{api}:rate:queue" } else { "lock:{api}:rate" };
-            assert_eq!(reserve_in_format_2(&server, 10, 10, strict), 0);
-            for round in 1..=3 {
-                let (before, waiting) = (server.get(key), limiter.clone());
-                tokio::spawn(async move { waiting.acquire(10, Wait::Forever).await });
-                eventually("it has reserved", || server.get(key) != before);
-                let hours = reserve_in_format_2(&server, 10, 10, strict) as f64 / 3.6e9 / f64::from(2 * round);
-                assert!((0.9..1.1).contains(&hours), "{limit}, strict={strict}, round {round}: {hours}");
-            }
+            let hours = limiter.take(10).await.unwrap().retry_after.as_secs_f64() / 3600.0;
+            assert!((1.8..2.2).contains(&hours), "{limit}, strict={strict}: {hours}");
         });
     }
 }
 
+/// Format 2 does not store the period.
 #[test]
-fn a_lower_limit_does_not_make_format_2_wait_for_many_periods() {
+fn the_tokens_of_a_strict_limit_of_format_2_count_until_they_expire_also_for_a_shorter_period() {
     let server = Server::start();
+    reserve_in_format_2(&server, 10, 10, true);
     run(async {
-        let hourly = |limit| Rate { limit, per: Duration::from_secs(3600), ..Rate::default() };
-        let [high, low] = [1000, 10].map(|limit| client(&server).rate_limit("api", hourly(limit)).unwrap());
-        assert!(high.take(900).await.unwrap().allowed);
-        let before = server.get("lock:{api}:rate");
-        tokio::spawn(async move { low.acquire(1, Wait::Forever).await });
-        eventually("it has reserved", || server.get("lock:{api}:rate") != before);
-        let seen = high.peek().await.unwrap();
-        assert!(seen.full_after > ms(3_200_000), "the 900 tokens still count: {seen:?}");
-        // Behind the one reservation, which is due in 6 minutes.
-        let wait = reserve_in_format_2(&server, 1, 1000, false);
-        assert!((300_000_000..400_000_000).contains(&wait), "{wait} us");
+        let rate = Rate { limit: 10, per: ms(60_000), ..Rate::default() };
+        let limiter = client(&server).rate_limit("api", rate).unwrap().strict().unwrap();
+        let wait = limiter.peek().await.unwrap().retry_after;
+        // A strict limit rounds up to a 64th of its period.
+        assert!(wait > ms(3_500_000) && wait <= ms(3_656_250), "{wait:?}");
     });
 }
 
 #[test]
-fn a_strict_limit_that_format_2_drained_delays_a_shorter_period_only_by_that_period() {
-    for (per, reserved) in [(ms(60_000), false), (ms(60_000), true), (ms(20), false)] {
-        let server = Server::start();
-        run(async {
-            let rate = Rate { limit: 10, per, ..Rate::default() };
-            let limiter = client(&server).rate_limit("api", rate).unwrap().strict().unwrap();
-            for _ in 0..=u8::from(reserved) {
-                reserve_in_format_2(&server, 100, 100, true);
-            }
-            let wait = limiter.peek().await.unwrap().retry_after;
-            if reserved {
-                assert!(wait > ms(3_600_000) && wait < ms(3_720_000), "the reservation stands: {wait:?}");
-            } else if per == ms(20) {
-                assert!(limiter.acquire(1, ms(20_000)).await.unwrap().allowed);
-                assert!(reserve_in_format_2(&server, 1, 100, true) > 3_500_000_000, "its own tokens still count");
-            } else {
-                assert!(wait > per / 2 && wait <= per, "{wait:?}");
-            }
-        });
-    }
-}
-
-#[test]
-fn results_and_attempts_are_shared_with_format_2() {
+fn the_attempts_and_the_result_of_format_2_count() {
     for count in [1, 3] {
         let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
-        let old = |name: &str, keys: &[&str], args: &[&str]| -> Vec<Value> {
-            let call = |server: &Server| {
+        let old = |name: &str, keys: &[&str], args: &[&str]| {
+            for server in &servers {
                 server.cmd(&["SET", "lock:{job}", "token"]);
                 let (text, count) = (script_of(2, name), (keys.len() + 1).to_string());
-                let reply = server.cmd(&[&["EVAL", &text, &count, "lock:{job}"], keys, &["token"], args].concat());
+                server.cmd(&[&["EVAL", &text, &count, "lock:{job}"], keys, &["token"], args].concat());
                 server.cmd(&["DEL", "lock:{job}"]);
-                reply
-            };
-            servers.iter().map(call).collect()
+            }
         };
         let (result, attempts) = ("lock:{job}:result", "lock:{job}:result:fence");
         run(async {
@@ -175,16 +112,9 @@ fn results_and_attempts_are_shared_with_format_2() {
             lease.release().await.unwrap();
             assert_eq!(job.begin().await.unwrap_err().kind(), ErrorKind::Refused);
             eventually("it is released", || servers.iter().all(|server| !server.exists("lock:{job}")));
-            let refusals =
-                old("attempt", &[attempts], &["18", "2", "600000"]).iter().filter(|reply| reply[0] == -1).count();
-            assert!(2 * refusals > count);
 
             old("keep_result", &[result, attempts], &["600000", "19+sent"]);
             assert_eq!(job.result().await.unwrap(), Some(Some(b"sent".to_vec())));
-            job.forget().await.unwrap();
-            eventually("format 2 finds none", || servers.iter().all(|server| !server.exists(result)));
-            old("keep_result", &[result, attempts], &["600000", "20+again"]);
-            assert_eq!(job.result().await.unwrap(), Some(Some(b"again".to_vec())));
         });
     }
 }

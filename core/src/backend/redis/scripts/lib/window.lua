@@ -91,12 +91,8 @@ local function window_load(key, metadata_key, limit, period, limit_id)
     if span > window.period and window.span_until > 0 then window.offset = span - window.period end
     if window.last > 0 and writer_period == window.period and window.offset == 0 then window.cancelled = tonumber(cancelled) end
   else
-    -- An earlier version wrote last. Its latest group expires one of its periods after `last`, which reveals a longer period.
-    local latest = tonumber(string.match(state, ' (%d+) %d+$', list_start) or last)
+    -- Without metadata the writer's period is unknown, so each token counts until its stored expiry.
     writer_period, span = window.period, window.period
-    if latest - last > window.period + window.slot then
-      writer_period, window.offset, window.span_until = latest - last, latest - last - window.period, latest - now
-    end
   end
   local needs_conversion = window.dirty or span ~= window.period or writer_period > window.period
   local list, older_size = nil, 0
