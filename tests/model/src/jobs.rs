@@ -38,8 +38,6 @@ pub enum Step {
     ConfirmAll,
     /// The same for the plain lock only.
     ConfirmPlain,
-    /// May skip the next two steps if the read-write lock is free.
-    SkipWithoutReaders,
 }
 
 /// The protocol of one job. The job starts together with its last step.
@@ -49,12 +47,13 @@ pub struct Job {
     pub steps: Vec<Step>,
     /// The lock whose fence the job uses.
     pub fence_from: Lock,
+    /// The locks that the job keeps while it runs.
+    pub needs: &'static [Lock],
     kind: char,
 }
 
 impl Job {
-    /// Parses `x` (exclusive), `s` (shared), `p` (a permit), `l` (`client.lock`), `r` (a program's reader) or `o` (the exclusive job of
-    /// 0.1.3).
+    /// Parses `x` (exclusive), `s` (shared), `p` (a permit), `l` (`client.lock`) or `r` (a program's reader).
     pub fn parse(word: &str) -> Job {
         use {Lock::*, Step::*};
         let kind = word.parse().expect("one letter");
@@ -62,23 +61,19 @@ impl Job {
         let mut steps = match kind {
             'x' => vec![Acquire(Plain), Acquire(Write)],
             'r' => vec![Acquire(Read)],
-            'o' => vec![Acquire(Plain), SkipWithoutReaders, Acquire(Write), Release(Write)],
             's' => join.to_vec(),
             'p' => [&[Acquire(Permit)], &join[..]].concat(),
             'l' => vec![Acquire(Plain)],
             _ => panic!("{word} is not a job"),
         };
         steps.extend((!matches!(kind, 'l' | 'r')).then_some(ConfirmAll));
-        Job { steps, fence_from: Plain, kind }
-    }
-
-    fn needs(&self) -> &'static [Lock] {
-        match self.kind {
-            'x' => &[Lock::Plain, Lock::Write],
-            's' | 'r' => &[Lock::Read],
-            'p' => &[Lock::Read, Lock::Permit],
-            _ => &[Lock::Plain],
-        }
+        let needs: &[Lock] = match kind {
+            'x' => &[Plain, Write],
+            's' | 'r' => &[Read],
+            'p' => &[Read, Permit],
+            _ => &[Plain],
+        };
+        Job { steps, fence_from: Plain, needs, kind }
     }
 }
 
@@ -144,11 +139,9 @@ impl Jobs {
         let mut next = now.at(i, index + 1);
         let confirm = |locks| vec![if now.holds(i, locks) { next } else { now.without(i, &ALL).at(i, 0) }];
         match job.steps[index] {
-            Step::ConfirmAll => confirm(job.needs()),
+            Step::ConfirmAll => confirm(job.needs),
             Step::ConfirmPlain => confirm(&[Lock::Plain]),
             Step::Release(lock) => vec![next.without(i, &[lock])],
-            Step::SkipWithoutReaders if now.has_room(Lock::Write) => vec![next, now.at(i, index + 3)],
-            Step::SkipWithoutReaders => vec![next],
             Step::Acquire(lock) if !now.has_room(lock) => vec![],
             Step::Acquire(lock) => {
                 next.holders[lock as usize] |= 1 << i;
@@ -167,7 +160,7 @@ impl Jobs {
     /// Returns the invariant that the start of job `i` violates.
     fn check_start(&self, state: &State, i: usize) -> Option<&'static str> {
         let job = &self.jobs[i];
-        if !state.holds(i, job.needs()) {
+        if !state.holds(i, job.needs) {
             return Some(HOLDS_ITS_LOCKS);
         }
         let mut started =
@@ -176,10 +169,10 @@ impl Jobs {
             let kinds = [job.kind, other.kind];
             // A program's reader does not pass the turnstile, so it has no job's fence, and only the write lock excludes it.
             if kinds.contains(&'r') {
-                return (kinds.contains(&'x') && state.holds(j, other.needs())).then_some(EXCLUSION);
+                return (kinds.contains(&'x') && state.holds(j, other.needs)).then_some(EXCLUSION);
             }
-            let conflict = kinds.contains(&'x') || kinds.contains(&'o');
-            if conflict && state.holds(j, other.needs()) {
+            let conflict = kinds.contains(&'x');
+            if conflict && state.holds(j, other.needs) {
                 return Some(EXCLUSION);
             }
             let ordered = if conflict { state.fence[j] < state.fence[i] } else { state.fence[j] != state.fence[i] };

@@ -27,8 +27,8 @@ fn invariants_hold_through_breaks_and_losses() {
 }
 
 #[test]
-fn invariants_hold_beside_readers_and_the_exclusive_job_of_the_last_release() {
-    for jobs in ["x r s", "x x r", "x o s", "x o p", "o r x"] {
+fn invariants_hold_beside_readers() {
+    for jobs in ["x r s", "x x r"] {
         assert_eq!(violated_invariant(jobs, 2, |_| {}), None, "{jobs}");
     }
 }
@@ -43,12 +43,15 @@ fn job_must_confirm_its_locks_after_the_last_wait() {
 #[test]
 fn shared_job_must_confirm_the_turnstile() {
     assert_eq!(violated_invariant("s x", 1, without(Step::ConfirmPlain)), Some(FENCE_ORDER));
-    assert_eq!(violated_invariant("s o", 1, without(Step::ConfirmPlain)), Some(EXCLUSION));
 }
 
 #[test]
 fn exclusive_job_must_wait_for_readers() {
-    assert_eq!(violated_invariant("o s", 0, |job| drop(job.steps.drain(1..4))), Some(EXCLUSION));
+    let without_write_lock = |job: &mut Job| {
+        without(Step::Acquire(Lock::Write))(job);
+        job.needs = &[Lock::Plain];
+    };
+    assert_eq!(violated_invariant("x s", 0, without_write_lock), Some(EXCLUSION));
 }
 
 #[test]
