@@ -20,6 +20,8 @@ pub const PASSWORD_PAUSE: Us = 5 * SECOND;
 
 /// How long a client needs to wait for a replica again after that has caught up, and to finish the calls that did not.
 const REPLICA_RETURN: Us = 5 * SECOND;
+/// A lag that ends well before a replica counts as silent.
+const SHORT_LAG: Us = 1500 * MS;
 
 /// The data loss so far.
 #[derive(Default)]
@@ -287,6 +289,16 @@ impl World {
     /// Records that a replica is missing or slow for `time`, so that clients with the default options go on without it.
     pub fn excuse_unconfirmed_writes(&mut self, time: Us) {
         self.losses.unconfirmed_until = self.losses.unconfirmed_until.max(now() + time + REPLICA_RETURN);
+    }
+
+    /// Under Sentinel and Cluster, no client gives up a replica for one short lag. Only calls with a short `wait` or TTL go on meanwhile.
+    pub fn excuse_replica_lag(&mut self, time: Us) {
+        let has_witnesses = matches!(self.plan.servers, Servers::Sentinels | Servers::Cluster);
+        if has_witnesses && time < SHORT_LAG && now() > self.disrupted_until {
+            self.losses.unconfirmed_until = self.losses.unconfirmed_until.max(now() + time + self.plan.tolerance());
+        } else {
+            self.excuse_unconfirmed_writes(time);
+        }
     }
 
     /// Whether the default options cover a failover, after which the old primary stays one for the time `both`.

@@ -232,7 +232,7 @@ impl World {
             }
             Kind::ReplicaLag => {
                 server.lags_until = server.lags_until.max(end);
-                self.excuse_unconfirmed_writes(lasts);
+                self.excuse_replica_lag(lasts);
             }
             Kind::Failover => self.fail_over(node, lasts, random),
             Kind::SlotMove => {
