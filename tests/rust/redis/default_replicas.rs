@@ -1,10 +1,13 @@
 //! The default wait for replicas, on real servers. `tests/sim/cases/replicas.rs` has the times.
 
-use crate::support::{HANG_LIMIT, client};
+use super::support::warnings;
+use crate::support::{HANG_LIMIT, client, client_with_timeout};
 use quorlock::blocking::Client;
 use quorlock::bridge::{PlainLock, block_on};
 use quorlock::{Outcome, Result, Wait};
-use quorlock_tests::{Cluster, Sentinels, Server, eventually, ms};
+use quorlock_tests::{Cluster, Proxy, Sentinels, Server, eventually, ms};
+use std::io::Write;
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 fn sell(client: &Client) -> Result<Option<i64>> {
@@ -44,8 +47,125 @@ fn waits(server: &Server) -> u32 {
     stats.strip_prefix("calls=").and_then(|rest| rest.split(',').next()?.parse().ok()).unwrap_or_default()
 }
 
+fn follow(replica: &Server, port: u16) {
+    replica.cmd(&["REPLICAOF", "127.0.0.1", &port.to_string()]);
+}
+
+/// Starts a replica with these arguments, whose round trip to the primary takes 120 ms.
+fn distant_replica(primary: &Server, args: &[&str]) -> (Server, Proxy) {
+    let (replica, link) = (Server::with_args(args), primary.proxy());
+    primary.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    link.delay(ms(60));
+    follow(&replica, link.address().port());
+    eventually("the replica has a copy", || replica.has_synced());
+    primary.cmd(&["SET", "copied", ""]);
+    eventually("the replica receives writes", || replica.exists("copied"));
+    (replica, link)
+}
+
+#[track_caller]
+fn assert_sale_is_replicated(client: &Client, replica: &Server) {
+    let total = sell(client).unwrap().unwrap();
+    assert_eq!(replica.get("{shop}sales"), Some(total.to_string()));
+}
+
 mod every_version {
     use super::*;
+
+    #[test]
+    fn sentinels_let_a_client_skip_a_distant_replica_only_if_its_priority_is_0() {
+        let primary = Server::start();
+        let (replica, _link) = distant_replica(&primary, &[]);
+        let (reader, link) = distant_replica(&primary, &["--replica-priority", "0"]);
+        link.delay(ms(250));
+        let sentinels = Sentinels::watch(&primary, 1, &[]);
+        let client = client(sentinels.url());
+        eventually("the reader is given up", || {
+            assert_sale_is_replicated(&client, &replica);
+            reader.get("{shop}sales") != replica.get("{shop}sales")
+        });
+        // Its acknowledgements now come first.
+        link.pass();
+        (0..10).for_each(|_| assert_sale_is_replicated(&client, &replica));
+    }
+
+    #[test]
+    fn a_cluster_without_automatic_failover_goes_on_without_a_replica() {
+        let cluster = Cluster::start(3, 1, &[]);
+        let client = client(cluster.url());
+        sell(&client).unwrap();
+        cluster.0.iter().for_each(|node| _ = node.cmd(&["CONFIG", "SET", "cluster-replica-no-failover", "yes"]));
+        eventually("all nodes have the flag", || {
+            cluster.owner("shop").cmd(&["CLUSTER", "NODES"]).as_str().unwrap().matches("nofailover").count() == 6
+        });
+        cluster.replica("shop").kill();
+        sell(&client).unwrap();
+    }
+
+    #[test]
+    fn a_tool_does_not_confirm_in_place_of_the_replica() {
+        let primary = Server::start();
+        let (replica, _link) = distant_replica(&primary, &[]);
+        let mut tool = TcpStream::connect(primary.address()).unwrap();
+        tool.write_all(b"PSYNC ? -1\r\n").unwrap();
+        eventually("the tool has acknowledged all future writes", || {
+            tool.write_all(b"REPLCONF ACK 1000000000\r\n").unwrap();
+            primary.info("replication", "slave1").is_some_and(|line| line.contains("online,offset=1000000000"))
+        });
+        for confirm_replicas in [None, Some(1)] {
+            let options = quorlock::ClientOptions { confirm_replicas, ..Default::default() };
+            let client = Client::with_options(primary.url(), options).unwrap();
+            (0..3).for_each(|_| assert_sale_is_replicated(&client, &replica));
+        }
+    }
+
+    #[test]
+    fn io_threads_do_not_make_a_near_replica_too_slow() {
+        let primary = Server::with_args(&["--io-threads", "2"]);
+        let (replica, client) = (primary.replica(), client(primary.url()));
+        for _ in 0..30 {
+            assert_sale_is_replicated(&client, &replica);
+            std::thread::sleep(ms(13));
+        }
+    }
+
+    #[test]
+    fn a_replica_is_awaited_from_the_start_of_its_snapshot() {
+        // The snapshot of these keys takes ten minutes.
+        let primary = Server::with_args(&["--rdb-key-save-delay", "1000000", "--repl-diskless-sync-delay", "0"]);
+        primary.cmd(&["EVAL", "for n = 1, 600 do redis.call('SET', n, n) end", "0"]);
+        let replica = Server::start();
+        follow(&replica, primary.address().port());
+        eventually("the snapshot has begun", || primary.info_number("persistence", "rdb_bgsave_in_progress") == 1);
+        assert_eq!(warnings(&primary.url()), [""; 0]);
+        let client = Client::new(primary.url()).unwrap();
+        sell(&client).unwrap();
+        let before = waits(&primary);
+        assert!(before > 0 && warnings(&primary.url()).iter().any(|it| it.contains("continuing without it")));
+        (0..20).for_each(|_| _ = sell(&client).unwrap());
+        assert_eq!(waits(&primary), before, "it is awaited once");
+        replica.kill();
+        eventually("the snapshot has ended", || {
+            primary.cmd(&["FLUSHALL"]);
+            primary.info_number("persistence", "rdb_bgsave_in_progress") == 0
+        });
+    }
+
+    #[test]
+    fn one_of_two_sentinels_is_enough_to_go_on_without_a_replica() {
+        let primary = Server::start();
+        let replica = primary.replica();
+        let sentinels = Sentinels::watch(&primary, 2, &[]);
+        let running = client(sentinels.url());
+        sell(&running).unwrap();
+        replica.kill();
+        sentinels.0[1].kill();
+        eventually("the sentinel misses its peer", || {
+            sentinels.0[0].cmd(&["SENTINEL", "SENTINELS", "mymaster"]).to_string().contains("s_down")
+        });
+        sell(&running).unwrap();
+        sell(&client(sentinels.url())).unwrap();
+    }
 
     #[test]
     fn each_kind_of_write_sends_a_wait() {
@@ -151,4 +271,40 @@ fn a_slot_in_migration_does_not_stop_the_wait() {
     let before = waits(owner);
     eventually("it is extended", || lease.extend(Some(ms(600_000))).is_ok());
     assert!(waits(owner) > before && replica.keys("lock:{a}").len() == 1);
+}
+
+#[test]
+fn a_balancer_that_leads_the_wait_to_a_replica_fails_no_call() {
+    let primary = Server::start();
+    let (replica, proxy) = (primary.replica(), primary.proxy());
+    proxy.balance(&[&primary, &replica, &replica]);
+    assert_eq!(warnings(&proxy.url()), [""; 0]);
+    let client = client(proxy.url());
+    (0..5).for_each(|_| assert_sale_is_replicated(&client, &replica));
+    assert_eq!(warnings(&proxy.url()), [""; 0]);
+}
+
+#[test]
+fn a_call_goes_on_at_its_server_timeout_before_a_frozen_replica_is_given_up() {
+    let primary = Server::start();
+    let replica = primary.replica();
+    let client = client_with_timeout(primary.url(), ms(500));
+    eventually("it has connected", || sell(&client).is_ok());
+    assert_eq!(warnings(&primary.url()), [""; 0]);
+    replica.freeze();
+    sell(&client).unwrap();
+    assert_eq!(warnings(&primary.url()), [""; 0]);
+}
+
+#[test]
+fn a_wait_that_ends_during_a_confirmation_names_the_replica() {
+    let primary = Server::start();
+    let replica = primary.replica();
+    let sentinels = Sentinels::watch(&primary, 1, &[]);
+    let client = client(sentinels.url());
+    assert!(client.lock("a").wait(HANG_LIMIT).acquire().unwrap().release().unwrap());
+    replica.freeze();
+    sentinels.0[0].freeze();
+    let error = client.lock("a").wait(ms(1500)).acquire().err().unwrap().to_string();
+    assert!(error.contains(&format!("replica {} did not confirm it", replica.address())), "{error}");
 }
