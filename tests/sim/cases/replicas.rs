@@ -470,6 +470,8 @@ fn a_tool_does_not_confirm_in_place_of_the_replica() {
 fn a_busy_primary_does_not_make_its_replica_count_as_slow() {
     cases(REPLICATED, async || {
         let client = running_client().await;
+        // The acknowledgement arrives during the next slow command.
+        server(0).delay_replica(ms(2));
         let keep_busy = async {
             loop {
                 server(0).freeze(ms(60));

@@ -1,6 +1,5 @@
 //! Judges the settings of one Redis server, from its replies to INFO and CONFIG GET. It uses no I/O.
 
-use super::info::is_safe_policy;
 use super::replica_list::ReplicaList;
 use crate::backend::checks::{self, Facts, Verdict, ok, risk_if};
 use crate::net::risks::{COST_OF_MOVING, Check, NO_COST, Remedy, Risk};
@@ -146,7 +145,7 @@ pub(super) fn eviction(info: &Facts) -> Verdict {
 }
 
 /// Like [`eviction`], for a client that refuses an unsafe policy.
-pub(super) fn enforced_eviction(info: &Facts) -> Verdict {
+pub(super) fn enforced_eviction(info: &Facts, is_safe_policy: fn(&str) -> bool) -> Verdict {
     let (risk, detail) = eviction(info)?;
     let is_safe = is_safe_policy(&info.text("maxmemory_policy")?);
     Ok((risk.map(|risk| if is_safe { risk } else { EVICTS_HELD_LOCKS }), detail))
@@ -290,7 +289,8 @@ mod tests {
             ("maxmemory:9 maxmemory_policy:volatile-lrm", Some(false)),
             ("maxmemory:0 maxmemory_policy:allkeys-lfu", None),
         ] {
-            assert_eq!(enforced_eviction(&facts(info)).unwrap().0.map(|risk| risk.is_fenced()), expected, "{info}");
+            let verdict = enforced_eviction(&facts(info), |policy| policy == "volatile-lru");
+            assert_eq!(verdict.unwrap().0.map(|risk| risk.is_fenced()), expected, "{info}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use super::listing::Replication;
 use super::machine::{BatchFailure, BatchStep, ReplicaEvent, ReplicaNotice, ReplicaState};
+use super::queue::{BatchResult, Waiter};
 use super::wait::{PRIMARY_CHANGED, WaitError, Written, WrittenConnection};
 use crate::backend::redis::info::server_time;
 use crate::backend::timeout::within;
@@ -21,37 +22,13 @@ const CANNOT_WAIT: Risk = Risk::new(
 )
 .fenced();
 
-type Waiter = oneshot::Sender<Result<(), BackendError>>;
-pub(super) type BatchResult = oneshot::Receiver<Result<(), BackendError>>;
-
-/// The calls that wait for the next batch.
-#[derive(Default)]
-pub(super) struct BatchQueue {
-    waiters: Vec<Waiter>,
-    /// Whether a task runs the batches.
-    is_running: bool,
-}
-
-impl BatchQueue {
-    /// Returns true if the caller must start the task that runs the batches.
-    fn start(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_running, true)
-    }
-
-    /// Returns the calls of the next batch, or `None` if the task must end.
-    fn next_batch(&mut self) -> Option<Vec<Waiter>> {
-        self.is_running = !self.waiters.is_empty();
-        self.is_running.then(|| std::mem::take(&mut self.waiters))
-    }
-}
-
 impl Replication {
     /// Adds a call to the next batch.
     pub(super) fn join_batch(self: &Arc<Self>) -> BatchResult {
         let (waiter, result) = oneshot::channel();
         let must_start = {
             let mut queue = self.queue.locked();
-            queue.waiters.push(waiter);
+            queue.push(waiter);
             queue.start()
         };
         if must_start {

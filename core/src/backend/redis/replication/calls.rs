@@ -1,8 +1,8 @@
 //! Holds a call back until the replicas have its write, or until it has to go on without them.
 
-use super::batch::BatchResult;
 use super::listing::Replication;
 use super::machine::{MAX_SILENCE, PROMPT, ReplicaEvent, ReplicaState};
+use super::queue::BatchResult;
 use crate::backend::request::Urgency;
 use crate::error::backend::BackendError;
 use futures_util::future::OptionFuture;

@@ -1,8 +1,8 @@
 //! [`Replication`], which connects the state of one primary's replicas to the network, and reads the list of those replicas.
 
-use super::batch::BatchQueue;
 use super::machine::{LIST_LIFETIME, Listing, ReplicaActions, ReplicaEvent, ReplicaState};
-use super::wait::WaitConnections;
+use super::queue::BatchQueue;
+use super::wait_connections::WaitConnections;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Info};

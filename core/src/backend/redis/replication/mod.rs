@@ -17,6 +17,8 @@ mod batch;
 mod calls;
 mod listing;
 mod machine;
+mod queue;
 mod wait;
+mod wait_connections;
 
 pub(super) use listing::Replication;

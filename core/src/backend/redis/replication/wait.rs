@@ -3,17 +3,16 @@
 use super::listing::Replication;
 use super::machine::{Confirmation, PROMPT, WaitFailure, WaitOrder};
 use crate::backend::hash_tag::{hash_slot, key_in_slot};
-use crate::backend::redis::connection::{dedicated::DedicatedConnection, dedicated::Pool, dial::Route};
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::errors::{classify, connection_lost, send_command};
-use crate::backend::redis::info::{Info, RunId, into_string, parse_time};
+use crate::backend::redis::info::{RunId, into_string, parse_time};
 use crate::backend::redis::replica_list::ReplicaList;
 use crate::backend::redis::script::{Call, TOUCH};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use redis::{Pipeline, Value};
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::vec::IntoIter;
 use tokio::time::{Instant, sleep};
@@ -25,39 +24,6 @@ const MAX_DIALS: u32 = 8;
 const MAX_FOLLOWERS: usize = 16;
 /// The pause between the PINGs beside a silent WAIT grows with its age.
 const PING_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(25));
-
-/// The connections for WAIT, and what they need to know about their server.
-pub(super) struct WaitConnections {
-    pool: Arc<Pool>,
-    /// The run ID of the server that has answered the writes, if it reports one.
-    run_id: Mutex<Option<RunId>>,
-    /// The key that is written before WAIT. The primary serves its cluster slot, as far as is known.
-    key: Mutex<Option<String>>,
-    /// When a connection was last opened, or `None` while that is in progress.
-    connected_at: Mutex<Option<Instant>>,
-    has_io_threads: AtomicBool,
-}
-
-impl WaitConnections {
-    pub(super) fn new(route: &Route) -> WaitConnections {
-        WaitConnections {
-            pool: Arc::new(Pool::for_wait(route)),
-            run_id: Mutex::default(),
-            key: Mutex::default(),
-            connected_at: Mutex::new(Some(Instant::now())),
-            has_io_threads: AtomicBool::new(false),
-        }
-    }
-
-    pub(super) fn expect_server(&self, info: &Info) {
-        *self.run_id.locked() = (!info.run_id.is_empty()).then(|| RunId::of(info));
-        self.has_io_threads.store(info.has_io_threads, Ordering::Relaxed);
-    }
-
-    pub(super) fn connected_at(&self) -> Option<Instant> {
-        *self.connected_at.locked()
-    }
-}
 
 /// A WAIT that has not worked.
 pub(super) struct WaitError {

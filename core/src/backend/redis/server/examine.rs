@@ -4,6 +4,7 @@ use super::state::Inner;
 use crate::backend::checks::{Examination, Facts, Finding, STEP_TIMEOUT, fifo, ok, read_clock, risk_if, step};
 use crate::backend::failure_timeout::FailureTimeout;
 use crate::backend::redis::checks;
+use crate::backend::redis::info::is_safe_policy;
 use crate::backend::redis::restart_guard::SAME_SERVER;
 use crate::backend::redis::{connection::PROBE, reply::text, script::Call};
 use crate::error::backend::BackendError;
@@ -76,7 +77,7 @@ impl Inner {
             if is_identified { ok("the server reports its run ID") } else { Err("no run ID was read".into()) };
         let eviction = match self.settings.restart_guard {
             Some(false) => checks::eviction(&info),
-            _ => checks::enforced_eviction(&info),
+            _ => checks::enforced_eviction(&info, is_safe_policy),
         };
         let mut verdicts = vec![
             (Check::Permissions, permissions),

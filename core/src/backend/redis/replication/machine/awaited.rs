@@ -2,6 +2,7 @@
 
 use super::events::{ReplicaNotice, WaitOrder};
 use super::given_up::GivenUpReplicas;
+use super::limits::{MAX_SILENCE, PROMPT};
 use super::pace::ConfirmationPace;
 use crate::backend::redis::replica_list::{MAX_LAG_S, Replica, ReplicaList};
 use std::cmp::Reverse;
@@ -9,10 +10,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A prompt replica confirms within this time. It is also the usual timeout of one WAIT.
-pub(crate) const PROMPT: Duration = Duration::from_millis(50);
-/// How long a replica must be silent before it is given up.
-pub(crate) const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// How old the list of replicas may be at a write.
 pub(crate) const LIST_LIFETIME: Duration = Duration::from_secs(1);
 /// The same if a replica is not awaited, so that only the list shows its promotion.

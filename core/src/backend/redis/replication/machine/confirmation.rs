@@ -1,7 +1,8 @@
 //! The steps of a batch, from its first WAIT until it is confirmed or fails.
 
-use super::awaited::{MAX_SILENCE, PROMPT};
+use super::batch::Batch;
 use super::events::{BatchFailure, BatchStep, Confirmation, Listing, ReplicaEvent, ReplicaNotice, WaitFailure};
+use super::limits::{MAX_SILENCE, PROMPT};
 use super::state::ReplicaState;
 use crate::backend::redis::info::Info;
 use std::time::Duration;
@@ -19,50 +20,6 @@ const MAX_FAILURES: u32 = 2;
 const SLOW_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// A busy primary needs this many of its own round trips to take a write, read its acknowledgement, and report that.
 const ROUND_TRIPS_TO_CONFIRM: u32 = 3;
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Batch {
-    started: Instant,
-    /// When its latest WAIT was sent or skipped.
-    pub round_started: Instant,
-    /// How many replicas have confirmed it.
-    pub confirmed: usize,
-    /// Whether the sentinels or the cluster have vouched for the primary since the confirmation became overdue.
-    pub is_vouched_for: bool,
-    /// The primary's offset after the batch's writes, once it has been read.
-    pub offset: Option<u64>,
-    /// When the batch's latest list was requested. This process may have been paused since.
-    pub listed_at: Instant,
-    /// The longest time that the primary itself has taken to answer.
-    round_trip: Duration,
-    /// The primary's former replication ID before the batch's latest list.
-    former_id: Option<String>,
-    failures: u32,
-    last_failure: Option<WaitFailure>,
-    /// A replica that is waited for has needed more than one WAIT.
-    is_slow: bool,
-    /// The primary has become a replica, so its own replicas prove nothing any more.
-    is_demoted: bool,
-}
-
-impl Batch {
-    fn new(now: Instant) -> Batch {
-        Batch {
-            started: now,
-            round_started: now,
-            confirmed: 0,
-            is_vouched_for: false,
-            offset: None,
-            listed_at: now,
-            round_trip: Duration::ZERO,
-            former_id: None,
-            failures: 0,
-            last_failure: None,
-            is_slow: false,
-            is_demoted: false,
-        }
-    }
-}
 
 /// One transition of the running batch.
 struct BatchTurn<'a> {

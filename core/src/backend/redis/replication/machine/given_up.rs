@@ -1,6 +1,6 @@
 //! The replicas that are still listed but no longer awaited, and when each is awaited again.
 
-use super::awaited::MAX_SILENCE;
+use super::limits::MAX_SILENCE;
 use crate::backend::redis::replica_list::{Replica, ReplicaList};
 use std::collections::BTreeSet;
 use tokio::time::Instant;

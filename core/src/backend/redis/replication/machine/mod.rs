@@ -13,16 +13,19 @@
 //! | `Pause` | no replica is awaited any more | `Wait` |
 
 mod awaited;
+mod batch;
 mod confirmation;
 mod events;
 mod given_up;
+mod limits;
 mod pace;
 mod state;
 #[cfg(test)]
 mod tests;
 
-pub(super) use awaited::{LIST_LIFETIME, MAX_SILENCE, PROMPT};
+pub(super) use awaited::LIST_LIFETIME;
 pub(super) use events::{
     BatchFailure, BatchStep, Confirmation, Listing, ReplicaActions, ReplicaEvent, ReplicaNotice, WaitFailure, WaitOrder,
 };
+pub(super) use limits::{MAX_SILENCE, PROMPT};
 pub(super) use state::ReplicaState;

@@ -1,6 +1,6 @@
 //! How long the latest confirmations have taken.
 
-use super::awaited::PROMPT;
+use super::limits::PROMPT;
 use std::time::Duration;
 use tokio::time::Instant;
 

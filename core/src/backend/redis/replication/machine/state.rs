@@ -1,7 +1,7 @@
 //! The transitions outside a batch, and the questions that a call asks.
 
 use super::awaited::AwaitedReplicas;
-use super::confirmation::Batch;
+use super::batch::Batch;
 use super::events::{Listing, ReplicaActions, ReplicaEvent, ReplicaNotice, WaitOrder};
 use crate::backend::request::Urgency;
 use std::time::Duration;

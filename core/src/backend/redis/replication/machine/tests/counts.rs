@@ -1,7 +1,7 @@
 //! How many replicas are awaited, in single cases.
 
 use crate::backend::redis::replica_list::{Replica, ReplicaList};
-use crate::backend::redis::replication::machine::awaited::{AwaitedReplicas, MAX_SILENCE};
+use crate::backend::redis::replication::machine::{MAX_SILENCE, awaited::AwaitedReplicas};
 use std::time::Duration;
 use tokio::time::Instant;
 
