@@ -4,7 +4,7 @@
 const { setInterval } = require('node:timers')
 const native = require('./native.js')
 const { AbortError, QuorlockError } = require('./error.js')
-const { isUnder } = require('./nesting.js')
+const { isDraining, isUnder } = require('./nesting.js')
 const { lookForSubscribers } = require('./process.js')
 
 const open = new Map() // the number of each call that is under way, and who waits for it
@@ -66,18 +66,6 @@ class Call {
   }
 }
 
-// While a client waits for its holders it serves nobody else: then callers have to show that they hold something.
-let drains = 0
-
-async function draining(close) {
-  drains++
-  try {
-    await close()
-  } finally {
-    drains--
-  }
-}
-
 // Bun and Deno have no such loop, and Electron runs it inside of another.
 const hasLibuv = !['bun', 'deno', 'electron'].some((host) => host in process.versions)
 
@@ -85,7 +73,7 @@ const hasLibuv = !['bun', 'deno', 'electron'].some((host) => host in process.ver
 function start(begin, number) {
   if (number === 1 && hasLibuv) native.hearAnswers(port, settle)
   lookForSubscribers()
-  if (drains === 0 || !isUnder()) return begin(number)
+  if (!isDraining() || !isUnder()) return begin(number)
   native.asHolder(true)
   try {
     return begin(number)
@@ -97,7 +85,7 @@ function start(begin, number) {
 // Calls `begin(number)`, which starts a native call, and waits for its result. An aborted `signal` ends the attempt.
 async function run(owner, begin, signal, acquires = false) {
   if (signal?.aborted) throw new AbortError(signal)
-  const isIdentified = drains > 0
+  const isIdentified = isDraining()
   try {
     return await new Promise((resolve, reject) => {
       const number = ++last
@@ -114,7 +102,7 @@ async function run(owner, begin, signal, acquires = false) {
     })
   } catch (failure) {
     // Only a drain makes a call show that it is a holder's, so one that began before it must ask again.
-    if (acquires && !isIdentified && drains > 0 && failure.code === 'QUORLOCK_CLOSED' && isUnder()) return await run(owner, begin, signal)
+    if (acquires && !isIdentified && isDraining() && failure.code === 'QUORLOCK_CLOSED' && isUnder()) return await run(owner, begin, signal)
     // Made here and not where the failure arrived, so that its stack shows who called.
     throw failure.code === 'ABORT_ERR' ? new AbortError(signal) : QuorlockError.from(failure)
   }
@@ -141,4 +129,4 @@ function watch(onLoss) {
   return number
 }
 
-module.exports = { draining, end, observer, offAbort, onAbort, port, run, take, watch }
+module.exports = { end, observer, offAbort, onAbort, port, run, take, watch }

@@ -13,11 +13,27 @@ const { warn } = require('./process.js')
 /** @typedef {{ lease: { held: boolean }, claim: Claim }} Holding */
 /**
  * A body is emptied when it ends, because every timer and socket that it has created keeps its context, and must not keep its client.
- * @typedef {{ holding: Holding | undefined }} Body
+ * One that a drain has admitted as nested does not make its code a holder. Otherwise each job of a poller could start the next, without end.
+ * @typedef {{ holding: Holding | undefined, isAdmitted: boolean }} Body
  */
 
 /** The bodies around the running code. @type {AsyncLocalStorage<Body[]>} */
 const context = new AsyncLocalStorage()
+
+// While a client waits for its holders it serves nobody else: then callers have to show that they hold something.
+let drains = 0
+
+const isDraining = () => drains > 0
+
+/** @param {() => Promise<unknown>} close */
+async function draining(close) {
+  drains++
+  try {
+    await close()
+  } finally {
+    drains--
+  }
+}
 
 /** @param {Body} body */
 const isRunning = (body) => body.holding !== undefined
@@ -25,9 +41,9 @@ const isRunning = (body) => body.holding !== undefined
 // Runs `start` as a body that holds `claim`, so that acquires inside it can be recognized.
 /** @template T @param {{ held: boolean }} lease @param {Claim} claim @param {() => T} start */
 async function inside(lease, claim, start) {
-  /** @type {Body} */
-  const body = { holding: { lease, claim } }
   const outer = context.getStore()?.filter(isRunning) ?? []
+  /** @type {Body} */
+  const body = { holding: { lease, claim }, isAdmitted: isDraining() && outer.length > 0 }
   try {
     return await context.run([...outer, body], start)
   } finally {
@@ -50,9 +66,9 @@ function tellOfOwn({ client, kind, names, part, whole, wait: usual }, wait = usu
   }
 }
 
-// Whether the caller runs inside a body.
+// Whether the caller runs inside a body whose work a drain waits for.
 function isUnder() {
-  return context.getStore()?.some(isRunning) ?? false
+  return context.getStore()?.some((body) => isRunning(body) && !body.isAdmitted) ?? false
 }
 
-module.exports = { inside, isUnder, tellOfOwn }
+module.exports = { draining, inside, isDraining, isUnder, tellOfOwn }

@@ -159,6 +159,24 @@ test("a drain admits a holder's calls from its callbacks, until its function end
   await closing
 })
 
+test('a drain ends although each job of a poller starts the next', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const [secondRuns, firstHasEnded] = [Promise.withResolvers(), Promise.withResolvers()]
+  let closing, second
+  await client.withLock('job 1', async () => {
+    closing = client.close({ drain: 60_000 })
+    second = client.withLock('job 2', async () => {
+      secondRuns.resolve()
+      await firstHasEnded.promise
+      await fails(client.withLock('job 3', () => {}), 'QUORLOCK_CLOSED')
+    })
+    await secondRuns.promise
+  })
+  firstHasEnded.resolve()
+  await second
+  await closing
+})
+
 test('a drain admits the holder of a bare lease if it passes that lease, and otherwise says so', async (t) => {
   const client = connect(t, (await testbed(t)).urls)
   const within = await client.acquire('order')
