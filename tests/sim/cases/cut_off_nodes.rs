@@ -61,7 +61,7 @@ fn a_cluster_that_goes_down_after_a_grant_does_not_hold_up_confirm_replicas() {
 
 #[test]
 fn the_first_call_of_a_new_client_works_without_a_grace_period() {
-    for (one_way, bounds) in [(1, 45..=70), (20, 700..=940), (50, 1_600..=2_150)] {
+    for (one_way, bounds) in [(1, 45..=72), (20, 820..=980), (50, 1_900..=2_250)] {
         case(Cluster, async || {
             Cluster.cut_off(0);
             server(0).fail_over();

@@ -146,9 +146,9 @@ impl<'a> Sending<'a> {
 
     async fn wait_for_connection(&mut self) -> Result<Session, BackendError> {
         let (server, call) = (self.server, self.call);
-        // A new lease's TTL runs from before the connection.
+        // A new lease's TTL runs from before the connection. The gate takes one more round trip, to identify the server.
         for deadline in call.urgency.deadline.into_iter().chain(call.new_lease_ttl.map(|ttl| self.started + ttl)) {
-            server.note_deadline(deadline, REQUEST_ROUND_TRIPS);
+            server.note_deadline(deadline, REQUEST_ROUND_TRIPS + 1);
         }
         let session = server.wait_for_session(self.started, server.timeouts.connect()).await?;
         if !self.was_sent {
