@@ -11,6 +11,7 @@ pub(super) struct MemoryUse {
     /// It is saving a snapshot, rewriting its AOF or copying to a replica. No command marks a key as used meanwhile.
     pub has_child_process: bool,
     uptime: Duration,
+    evicts: bool,
     /// Whether its policy evicts only keys with a TTL.
     is_volatile: bool,
     /// How many of the keys in all databases it may evict.
@@ -38,7 +39,8 @@ impl MemoryUse {
             tenths_of_limit: number("used_memory").checked_div(number("maxmemory") / 10).unwrap_or(0),
         };
         let children = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "module_fork_in_progress"];
-        let is_volatile = facts.text("maxmemory_policy").is_ok_and(|policy| policy.starts_with("volatile"));
+        let policy = facts.text("maxmemory_policy").unwrap_or_default();
+        let is_volatile = policy.starts_with("volatile");
         let counted = if is_volatile { "expires=" } else { "keys=" };
         // Each database has a line such as `db0:keys=5,expires=2,avg_ttl=0`.
         let counts = info.lines().filter(|line| line.starts_with("db")).flat_map(|line| line.split([':', ',']));
@@ -46,6 +48,7 @@ impl MemoryUse {
             pressure,
             has_child_process: children.into_iter().any(|name| number(name) > 0),
             uptime: Duration::from_secs(number("uptime_in_seconds").max(1)),
+            evicts: policy != "noeviction",
             is_volatile,
             evictable_keys: counts
                 .filter_map(|count| count.strip_prefix(counted)?.parse().ok())
@@ -55,9 +58,9 @@ impl MemoryUse {
 
     /// Estimates how long the server keeps a key that nobody uses: the time in which it evicts as many keys as it has. `None` is no limit.
     ///
-    /// The rate is the average since the start, so that one burst stops no job. A server that is under half full has been given room since.
+    /// The rate is the average since the start, so that one burst stops no job. A server that is not full has been given room since.
     pub(super) fn retention(&self, has_ttl: bool) -> Option<Duration> {
-        if self.pressure.tenths_of_limit < 5 || (self.is_volatile && !has_ttl) {
+        if !self.evicts || self.pressure.tenths_of_limit < 9 || (self.is_volatile && !has_ttl) {
             return None;
         }
         let seconds = self.uptime.as_secs_f64() * self.evictable_keys as f64 / self.pressure.evicted_keys as f64;
@@ -88,6 +91,7 @@ mod tests {
     #[test]
     fn a_server_without_evictions_or_with_room_keeps_all_keys() {
         assert_eq!(retention("allkeys-lru", 99, 0, true), None);
-        assert_eq!(retention("allkeys-lru", 49, 1000, true), None);
+        assert_eq!(retention("allkeys-lru", 89, 1000, true), None);
+        assert_eq!(retention("noeviction", 99, 1000, true), None, "the policy has been corrected");
     }
 }
