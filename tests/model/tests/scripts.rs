@@ -177,7 +177,7 @@ impl Walk<'_> {
     }
 
     /// Applies an event of the model to the server. If a client gets a reply, returns that client and whether it now has a lease.
-    fn apply(&mut self, event: Event, before: &State, after: &State, model: &Model) -> Option<(usize, bool)> {
+    fn apply(&mut self, event: Event, before: &State, model: &Model) -> Option<(usize, bool)> {
         match event {
             Event::TryOnce(i) => return Some((i, self.attempt(i, if model.kinds[i].polls { "2" } else { "0" }))),
             Event::Enqueue(i) | Event::Recheck(i) => return Some((i, self.attempt(i, "1"))),
@@ -281,7 +281,7 @@ fn walk(server: &Server, clients: &str, seed: u64) -> Option<()> {
         random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         let (event, next) = steps[(random >> 33) as usize % steps.len()];
         trace.push(format!("{event:?}: {next}"));
-        let admitted = real.apply(event, &state, &next, &model);
+        let admitted = real.apply(event, &state, &model);
         let server_state = real.server_state(next.metadata.first > 0);
         if began.elapsed() > MAX_WALK_TIME {
             return None;
