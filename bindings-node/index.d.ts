@@ -35,7 +35,7 @@ export interface ClientOptions {
   /**
    * If true, a restarted server does not vote until any lock that it forgot has expired. If false, it votes immediately. By
    * default, a quorum is guarded against a minority restarting, and a single server is not guarded. False also accepts
-   * servers that evict held locks.
+   * servers that evict held locks, finished jobs or counters, and ignores flushes.
    */
   restartGuard?: boolean | null | undefined
   /**
@@ -821,8 +821,8 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
    * @throws {QuorlockError} QUORLOCK_BUSY if, when `wait` expires, the job is running elsewhere or waiting for `retryAfter`.
    * @throws {QuorlockError} QUORLOCK_LOST if the lease ended before completion was recorded. The job may run again.
    * @throws {QuorlockError} QUORLOCK_INVALID if the job has run, but its result could not be stored.
-   * @throws {QuorlockError} QUORLOCK_REFUSED if the job has used up `maxAttempts`, and the other errors of
-   * {@link Client.acquire}.
+   * @throws {QuorlockError} QUORLOCK_REFUSED if the job has used up `maxAttempts`, or the server is a full cache that
+   * would evict the result within `keep`, and the other errors of {@link Client.acquire}.
    */
   run<T>(body: JobBody<T>, options?: BeginOptions): Promise<JobResult<T, Codec> | null>
 

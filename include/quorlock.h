@@ -629,7 +629,7 @@ typedef struct quorlock_client_options {
     /**
      * With 1, a restarted server does not vote until any lock that it forgot has expired. With 0, it votes immediately. By
      * default, a quorum is guarded against a minority restarting, and a single server is not guarded. 0 also accepts servers
-     * that evict held locks.
+     * that evict held locks, finished jobs or counters, and ignores flushes.
      */
     uint32_t restart_guard;
     /**

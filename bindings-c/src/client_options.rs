@@ -42,7 +42,7 @@ pub struct quorlock_client_options {
     pub max_ttl_ms: u32,
     /// With 1, a restarted server does not vote until any lock that it forgot has expired. With 0, it votes immediately. By
     /// default, a quorum is guarded against a minority restarting, and a single server is not guarded. 0 also accepts servers
-    /// that evict held locks.
+    /// that evict held locks, finished jobs or counters, and ignores flushes.
     pub restart_guard: u32,
     /// How many replicas must confirm a grant or an update. Not available on a quorum. 0 waits for none. Default: those that the primary
     /// has, without one that is lost.

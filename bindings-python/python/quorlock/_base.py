@@ -8,7 +8,7 @@ from os import PathLike
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
-from . import _django, _events, _habits, _quorlock
+from . import _events, _habits, _quorlock
 from ._blocks import Block, context_leases
 from ._blocks._exits import Exit, OpenBlocks
 from ._blocks._interrupts import caller_of
@@ -118,7 +118,8 @@ class BaseClient(ProcessBound):
             set back. Only Redis uses it. Defaults to 1 h, or `max_ttl` if that is longer, up to 24 h.
         restart_guard: If True, a restarted server does not vote until any lock that it forgot has expired. If False, it
             votes immediately. By default, a quorum is guarded against a minority restarting, and a single server is not
-            guarded. False also accepts servers that evict held locks.
+            guarded. False also accepts servers that evict held locks, finished jobs or counters, and ignores
+            flushes.
         confirm_replicas: How many replicas must confirm a grant or an update. 0 waits for none. Defaults to those that
             the primary has, without one that is lost. Not available on a quorum.
         ca_file: The certificates to trust for TLS instead of the system's, as a path or PEM content.
@@ -198,8 +199,10 @@ class BaseClient(ProcessBound):
             _events.rest(0.2)
             raise
         _events.listen(self)
-        if not self._is_async:
-            _django.prepare()
+        self._prepare_frameworks()
+
+    def _prepare_frameworks(self) -> None:
+        """Called once a client is created."""
 
     @classmethod
     def from_redis(cls, redis: object, /, **options: Any) -> Self:

@@ -41,7 +41,8 @@ class RunOnce(BaseRunOnce):
             LockBusyError: When `wait` expired, the job was running elsewhere or waiting for `retry_after`.
             LockLostError: The lease ended before completion was recorded. The job may run again.
             ResultNotStoredError: The job has run, but its result could not be stored.
-            ServerRefusedError: The job has used up `max_attempts`, or the server rejected the request.
+            ServerRefusedError: The job has used up `max_attempts`, the server is a full cache that would evict
+                the result within `keep`, or the server rejected the request.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             InvalidArgumentError: `body` is async or a generator, so calling it would not run it.
             ClosedError: The client is closed.

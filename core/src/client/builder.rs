@@ -75,7 +75,8 @@ macro_rules! option_setters {
         }
 
         /// Sets whether a restarted server must not vote until any lock that it forgot has expired. By default, a quorum is guarded
-        /// against a minority restarting, and a single server is not guarded. False also accepts servers that evict held locks.
+        /// against a minority restarting, and a single server is not guarded. False also accepts servers that evict held locks,
+        /// finished jobs or counters, and ignores flushes.
         pub fn restart_guard(mut self, restart_guard: bool) -> Self {
             self.options.restart_guard = Some(restart_guard);
             self

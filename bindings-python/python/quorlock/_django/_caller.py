@@ -71,7 +71,7 @@ class Caller:
     def kept_leases(self, client: Client) -> list[Lease]:
         """Return all leases of `client` that the transactions keep."""
         kept = {work.kept for transaction in self._transactions for works in transaction.kept.values() for work in works}
-        return [lease for lease in kept if lease is not None and lease.belongs_to(client)]
+        return [lease for lease in kept if lease is not None and _quorlock.has_acquired(client, lease)]
 
     def call_at_end(self, callback: Callable[[], object]) -> None:
         """Call `callback` when one of the transactions that keep a lock has ended."""
@@ -87,7 +87,7 @@ class Caller:
             raise
 
     def _runs(self, client: Client, name: str, job: type) -> list[Work]:
-        return [work for work in self._kept(name) if work.job is job and work.lease.belongs_to(client)]
+        return [work for work in self._kept(name) if work.job is job and _quorlock.has_acquired(client, work.lease)]
 
     def _kept(self, name: str) -> list[Work]:
         found: list[Work] = []

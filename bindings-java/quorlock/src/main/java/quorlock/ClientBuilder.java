@@ -101,7 +101,8 @@ public final class ClientBuilder {
 
     /**
      * Sets whether a restarted server must not vote until any lock that it forgot has expired. By default, a quorum is guarded against a
-     * minority restarting, and a single server is not guarded. False also accepts servers that evict held locks.
+     * minority restarting, and a single server is not guarded. False also accepts servers that evict held locks,
+     * finished jobs or counters, and ignores flushes.
      */
     public ClientBuilder restartGuard(boolean restartGuard) {
         this.restartGuard = restartGuard;
