@@ -56,7 +56,7 @@ test-java-lint: setup-java # the part of lint-java that `make lint` lacks
 	@echo; echo "ok Error Prone and NullAway" # Maven does not end its last line
 
 .PHONY: shop
-shop: ## sell 100 items to 1,000 buyers from two Spring Boot instances, while one freezes and Redis is flushed (UNFENCED=1)
+shop: ## sell 100 items to 1,000 buyers from two Spring Boot instances, while one freezes and Redis loses its keys (UNFENCED=1)
 	@$(MAKE) shop-run PROFILE=$(QUICK)
 
 .PHONY: shop-run

@@ -122,7 +122,7 @@ def inject_faults(instance: Instance, other: Instance, redis: Server) -> None:
     for count in (5, 10, 15, 20, 25):
         other.await_sold(count)
         redis.ask("flush 0")
-    print("Redis is flushed five times")
+    print("Redis loses its keys five times")
     other.await_sold(40)
     instance.freeze_as_holder(redis)
     print(f"{instance.name} freezes for {2 * TTL} s while it holds the lock, whose TTL is {TTL} s")

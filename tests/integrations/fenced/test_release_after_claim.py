@@ -84,7 +84,7 @@ def test_the_lock_is_kept_until_the_claim_has_succeeded(connect, other, locks, l
 def test_the_block_ends_quietly_if_the_release_finds_no_lock(connect, other, client, r):
     db = connect()
     with client.lock("account", ttl=600) as lease:
-        r.flushall()
+        r.delete(*r.keys())
         with overlapping(db, lease):
             eventually(lambda: lease.lost)
             deposit(db)

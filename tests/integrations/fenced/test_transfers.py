@@ -1,4 +1,4 @@
-"""Python and Node.js workers transfer money while holders freeze, locks are broken and Redis is flushed. `-s` shows the figures."""
+"""Python and Node.js workers transfer money while holders freeze, locks are broken and Redis loses its keys. `-s` shows the figures."""
 
 import itertools
 import json
@@ -29,7 +29,7 @@ def test_money_is_lost_only_without_a_fenced_transaction(database, database_url,
     (tmp_path / "worker.mjs").write_text((HERE / "worker.mjs").read_text())
     programs = [("python", "-B", HERE / "worker.py"), ("node", "worker.mjs")]
     workers = [start(*program, database_url, freeze_at) for freeze_at in ("inside", "before") for program in programs]
-    runs, faults = itertools.count(1), itertools.cycle([r.flushall, lambda: client.break_lock("bank")])
+    runs, faults = itertools.count(1), itertools.cycle([lambda: r.delete("none", *r.keys()), lambda: client.break_lock("bank")])
 
     def command(mode, level, count, protected=False):
         number, freezes = next(runs), {}

@@ -331,7 +331,8 @@ fn act(server: &Server, what: &str) {
         "kill" => server.kill(),
         "start" => server.start_empty(),
         "start-with-data" => server.start_with_data(),
-        "flush" => drop(server.cmd(&["FLUSHALL"])),
+        // Holders would learn of a FLUSHALL, and restore their locks.
+        "flush" => server.keys("*").iter().for_each(|key| drop(server.try_cmd(&["DEL", key]))),
         _ => {
             server.kill();
             server.start_empty();
