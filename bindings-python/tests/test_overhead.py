@@ -41,7 +41,12 @@ def calls(work: Callable[[], object], depth: int) -> list[str]:
 
 
 @pytest.mark.parametrize("depth", [0, 100])
-def test_an_uncontended_pair_makes_few_python_calls_at_any_stack_depth(client: quorlock.Client, depth: int) -> None:
+def test_an_uncontended_pair_makes_few_python_calls_at_any_stack_depth(
+    client: quorlock.Client, depth: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Another test may have imported Django, whose transactions each acquire then looks up.
+    monkeypatch.delitem(sys.modules, "django.db", raising=False)
+
     def block() -> None:
         with client.lock("a"):
             pass

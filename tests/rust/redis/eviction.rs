@@ -44,7 +44,7 @@ mod every_version {
         let options =
             LockOptions { ttl: Some(ms(600_000)), renew: Some(false), label: Some("me".into()), ..Default::default() };
         let lease = holder.lock_with("a", options).unwrap().acquire().unwrap();
-        let permit = holder.semaphore("a", 3).unwrap().permit().ttl(ms(600_000)).acquire().unwrap();
+        let permit = holder.semaphore("a", 3).unwrap().permit().ttl(ms(600_000)).renew(false).acquire().unwrap();
         let keys = ["lock:{a}", "lock:{a}:fence", "lock:{a}:label", "lock:{a}:semaphore", "lock:client:grace"];
         server.cmd(&["CONFIG", "SET", "rdb-key-save-delay", "60000000"]);
         server.cmd(&["BGSAVE"]);
