@@ -256,7 +256,7 @@ static volatile bool stop_cycling;
 static void *cycle_until_stopped(void *client) {
     long cycles = 0;
     for (; !stop_cycling; cycles++) {
-        quorlock_lock_options options = lock_options(5000, 0);
+        quorlock_lock_options options = lock_options(5000, 5); /* With 0, each call would wait for a grace period. */
         quorlock_lease *lease;
         int status = quorlock_client_acquire(client, "a", &options, &lease);
         CHECK(status == QUORLOCK_OK || status == QUORLOCK_UNAVAILABLE || status == QUORLOCK_BUSY);
