@@ -79,6 +79,8 @@ mod every_version {
         let (reader, link) = distant_replica(&primary, &["--replica-priority", "0"]);
         link.delay(ms(250));
         let sentinels = Sentinels::watch(&primary, 1, &[]);
+        // After this time, the sentinel would disconnect the replicas, because they follow the address of a proxy.
+        sentinels.0[0].cmd(&["SENTINEL", "SET", "mymaster", "failover-timeout", "3600000"]);
         let client = client(sentinels.url());
         eventually("the reader is given up", || {
             assert_sale_is_replicated(&client, &replica);
