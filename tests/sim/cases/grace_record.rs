@@ -47,6 +47,18 @@ fn a_new_client_waits_also_if_the_server_has_the_script() {
 }
 
 #[test]
+fn a_server_that_falls_silent_after_the_login_fails_the_first_acquire_as_a_timeout() {
+    case(Single, async || {
+        let client = unconnected_client(|it| it);
+        let first = client.spawn(client.lock("a").try_acquire());
+        until(|| !server(0).commands().is_empty()).await;
+        server(0).freeze(FOREVER);
+        let error = takes(995..=1_010, first).await.unwrap_err();
+        assert!(error.to_string().contains("no answer within 1000 ms"), "{error}");
+    });
+}
+
+#[test]
 fn a_server_that_looks_new_delays_its_first_lock_by_250_ms_without_shortening_the_lease() {
     case(Single, async || {
         server(0).restart_empty();

@@ -231,7 +231,7 @@ fn not_sent(error: BackendError) -> BackendError {
 }
 
 fn not_identified() -> BackendError {
-    BackendError::not_sent("the server does not answer INFO")
+    BackendError::not_sent("no answer to INFO").because(Reason::NoAnswer)
 }
 
 fn in_grace_period() -> BackendError {

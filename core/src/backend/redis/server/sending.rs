@@ -8,7 +8,7 @@ use crate::backend::redis::gate::{Gate, GateDecision, GateRequest};
 use crate::backend::redis::layout::Layout;
 use crate::backend::redis::{priority::Priority, reply::Reply, reply_shape::Shape, script::Call, sentinel};
 use crate::backend::supervisor::admission::Permit;
-use crate::error::backend::BackendError;
+use crate::error::backend::{BackendError, Reason};
 use crate::net::adaptive_timeout::REQUEST_ROUND_TRIPS;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::timeout::transfer_time;
@@ -190,6 +190,10 @@ impl<'a> Sending<'a> {
         let end = match server.guard.ask(request, &server.route) {
             GateDecision::Grant => return Ok(()),
             GateDecision::WaitUntil(end) => end,
+            // Only the sender knows the timeout, which the message must name.
+            GateDecision::Refuse(error) if error.reason == Reason::NoAnswer => {
+                return Err(BackendError { maybe_applied: false, ..server.timeouts.no_reply_error(self.timeout) });
+            }
             GateDecision::Refuse(error) => return Err(error),
         };
         let (began, began_on_lease_clock, replies) = (Instant::now(), SystemClock.now(), session.health.replies());
