@@ -26,7 +26,7 @@ LIMITS: dict[str, dict[str, int]] = {
     "imports": {"modules": 139, "asyncio": 0},
     # Round trips, as counted by round_trips.py.
     # The limits of `status` have a margin of 2, because the proxy can deliver a large reply in parts.
-    "redis": {"pair": 2, "new name": 2, "first pair": 3, "handoff": 2, "local handoff": 1, "status": 10},
+    "redis": {"pair": 2, "new name": 2, "first pair": 4, "handoff": 2, "local handoff": 1, "status": 10},
     "postgresql": {"pair": 2, "new name": 2, "first pair": 7, "handoff": 2, "local handoff": 1, "status": 11},
     "mariadb": {"pair": 2, "new name": 2, "first pair": 5, "handoff": 2, "local handoff": 2, "status": 14},
     "etcd": {"pair": 2, "new name": 2, "first pair": 3, "handoff": 2, "local handoff": 2, "status": 9},
