@@ -5,7 +5,7 @@ use crate::{
     ClientOptions, ElectionOptions, IntoUrls, JobRecord, LockInfo, LockOptions, Names, Rate, RateLimitStats, Result,
     RunOnceOptions, ServerStatus, Stats, Status,
 };
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 /// A blocking client for one deployment or a quorum. Create one per process; it is thread-safe and cheap to clone. See [`crate::Client`].
 #[derive(Clone, Debug)]
@@ -31,6 +31,16 @@ impl Client {
     /// Creates a lock, and checks its name and options immediately. See [`crate::Client::lock_with`].
     pub fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
         self.0.lock_with(name, options).map(Lock::from)
+    }
+
+    /// Returns what `read` finds. Otherwise one caller of all processes runs `make` under the lock `name`. See [`Lock::get_or_run`].
+    pub fn get_or_run<T, E: Display>(
+        &self,
+        name: impl Into<String>,
+        read: impl FnMut() -> Result<Option<T>, E>,
+        make: impl FnOnce(&Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        self.lock(name).get_or_run(read, make)
     }
 
     /// Creates a multi-lock, which acquires all the named locks or none. See [`crate::Client::lock_all`].

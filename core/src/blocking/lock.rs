@@ -1,10 +1,10 @@
 //! The blocking lock, which can be reentrant.
 
 use super::{Lease, wait};
-use crate::primitives::{reentrant, scoped};
+use crate::primitives::{lock::flight::Step, reentrant, scoped};
 use crate::runtime::body::check_output;
 use crate::{Result, Wait};
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 /// A lock's name and options. It is reusable, and threads can share it. See [`crate::Lock`].
 #[derive(Clone, Debug)]
@@ -111,6 +111,48 @@ impl Lock {
         check_output::<T>()?;
         let lease = self.acquire()?;
         let output = body(&lease);
+        scoped::ended_in_time(lease.release()).map(|()| output)
+    }
+
+    /// Returns what `read` finds. Otherwise one caller of all processes runs `make`, which stores what `read` looks for, and returns it.
+    ///
+    /// Write `??`: the outer error is the lock's, and the inner one is yours. See [`crate::Lock::get_or_run`].
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # fn load_page() -> std::io::Result<Option<String>> { Ok(None) }
+    /// # fn render_and_save_page() -> std::io::Result<String> { Ok(String::new()) }
+    /// # let client = quorlock::blocking::Client::new("redis://localhost")?;
+    /// let page = client.lock("pages/home").get_or_run(load_page, |_lease| render_and_save_page())??;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn get_or_run<T, E: Display>(
+        &self,
+        mut read: impl FnMut() -> Result<Option<T>, E>,
+        make: impl FnOnce(&Lease) -> Result<T, E>,
+    ) -> Result<Result<T, E>> {
+        check_output::<T>()?;
+        self.lock.check_for_flight()?;
+        if let Some(found) = read().transpose() {
+            return Ok(found);
+        }
+        let flight = self.lock.flight();
+        let lease = loop {
+            if let Some(lease) = self.reenter()? {
+                break lease;
+            }
+            let failure = match wait(flight.next(Vec::new()))? {
+                Step::Run(lease) => break self.wrap(lease),
+                Step::Read => None,
+                Step::Failed(error) => Some(error),
+            };
+            if let Some(found) = read().transpose() {
+                return Ok(found);
+            }
+            failure.map_or(Ok(()), Err)?;
+        };
+        let make = || make(&lease).inspect_err(|error| _ = flight.fail(&error.to_string()));
+        let output = read().transpose().unwrap_or_else(make);
         scoped::ended_in_time(lease.release()).map(|()| output)
     }
 

@@ -20,7 +20,7 @@ use crate::primitives::scheduled::{self, JobRecord, ScheduledJobBuilder};
 use crate::primitives::semaphore::Semaphore;
 use crate::primitives::{admin::break_lock, adopt};
 use crate::runtime;
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 impl Client {
     /// Returns a handle for atomic updates, which need a single-server client.
@@ -137,6 +137,24 @@ impl Client {
     /// Invalid, with the name and value of the offending argument.
     pub fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
         Lock::new(self.handle.clone(), [name.into()], options).validated()
+    }
+
+    /// Returns what `read` finds. Otherwise one caller of all processes runs `make` under the lock `name`.
+    ///
+    /// See [`Lock::get_or_run`], which also takes the lock's options.
+    pub fn get_or_run<N, T, E, R, M>(
+        &self,
+        name: N,
+        read: R,
+        make: M,
+    ) -> impl Future<Output = Result<Result<T, E>>> + use<N, T, E, R, M>
+    where
+        N: Into<String>,
+        E: Display,
+        R: AsyncFnMut() -> Result<Option<T>, E>,
+        M: AsyncFnOnce(&Lease) -> Result<T, E>,
+    {
+        self.lock(name).get_or_run(read, make)
     }
 
     /// Creates a multi-lock, which acquires all of `names` or none of them.

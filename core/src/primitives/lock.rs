@@ -2,6 +2,7 @@
 
 mod borrowing;
 mod endless_wait;
+pub(crate) mod flight;
 
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;

@@ -4,6 +4,7 @@ pub(crate) mod admin;
 pub(crate) mod adopt;
 mod completion;
 pub(crate) mod election;
+mod get_or_run;
 pub(crate) mod job_lock;
 pub(crate) mod leader_watch;
 pub(crate) mod lock;

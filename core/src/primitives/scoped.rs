@@ -43,11 +43,18 @@ impl Lock {
         async move {
             check_output::<T>()?;
             let lease = acquire.await?;
-            let _body = lease.begin_body()?;
-            let output = lease.until_lost(async { body(&lease).await }).await;
-            let released = lease.release().await;
-            output.and_then(|output| ended_in_time(released).map(|()| output))
+            lease.run_and_release(async { body(&lease).await }).await
         }
+    }
+}
+
+impl Lease {
+    /// Runs `body` until it completes or the lease is lost, and releases the lease.
+    pub(super) async fn run_and_release<T>(&self, body: impl Future<Output = T>) -> Result<T> {
+        let _body = self.begin_body()?;
+        let output = self.until_lost(body).await;
+        let released = self.release().await;
+        output.and_then(|output| ended_in_time(released).map(|()| output))
     }
 }
 

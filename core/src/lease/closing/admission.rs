@@ -22,7 +22,7 @@ impl ClientState {
     }
 
     /// Waits until the shutdown refuses `caller`, or an interrupt after `since` cancels its call. Returns the error to report.
-    pub(in crate::lease) async fn wait_until_stopped(&self, caller: &Caller, since: &InterruptMark) -> Error {
+    pub(crate) async fn wait_until_stopped(&self, caller: &Caller, since: &InterruptMark) -> Error {
         let stop = || self.refuses(caller).then(|| self.refusal()).or_else(|| self.interrupts.since(since));
         self.interrupts.wait_for(stop).await
     }

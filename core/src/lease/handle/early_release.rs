@@ -41,7 +41,7 @@ impl Lease {
         if self.lock.keys().mode != Mode::Exclusive {
             Err(refusal("needs a lock or multi-lock, because readers and permit holders do not claim"))
         } else if self.lock.forbids_early_release.load(Ordering::Relaxed) {
-            Err(refusal("a job, an election or an adopted lease must keep its lock until its own end"))
+            Err(refusal("a job, an election, get_or_run or an adopted lease must keep its lock until its own end"))
         } else if self.level().is_some_and(|level| !level.outermost || level.open_levels() > 1) {
             Err(refusal(NESTED))
         } else {

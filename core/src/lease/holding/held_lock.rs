@@ -360,7 +360,7 @@ impl HeldLock {
     }
 
     /// A caller that has one of these IDs is the lease's holder.
-    pub(in crate::lease) fn holders(&self) -> impl Iterator<Item = HolderId> + use<> {
+    pub(crate) fn holders(&self) -> impl Iterator<Item = HolderId> + use<> {
         self.inner.locked().holders.clone().into_iter().chain(self.owner.id()).chain([HolderId::Unknown])
     }
 
