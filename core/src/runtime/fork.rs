@@ -123,6 +123,15 @@ impl<T> InheritedMutex<T> {
     }
 }
 
+static TRUSTS_DESCRIPTORS: AtomicBool = AtomicBool::new(false);
+
+/// Stops checking whether the program has closed all descriptors, which saves a system call in each call. Forks are still detected.
+///
+/// It is only for a host that cannot survive that: Node.js aborts in its event loop, and a JVM crashes when it loads the next class.
+pub fn trust_descriptors() {
+    TRUSTS_DESCRIPTORS.store(true, Ordering::Relaxed);
+}
+
 /// An unused pipe that reveals whether the program has closed our descriptors. A runtime creates it first, so it has the lowest number,
 /// and a program that closes descriptors in bulk closes this one too.
 pub(crate) struct DescriptorCanary {
@@ -141,6 +150,9 @@ impl DescriptorCanary {
 
     /// Checks whether our descriptors are still open, with one system call. Async-signal-safe.
     pub(super) fn is_open(&self) -> bool {
+        if TRUSTS_DESCRIPTORS.load(Ordering::Relaxed) {
+            return true;
+        }
         if !self.known_closed() && file_identity(&self.pipe) != self.identity {
             self.closed.store(true, Ordering::Release);
         }
@@ -151,6 +163,9 @@ impl DescriptorCanary {
     /// Like [`Self::is_open`], but reuses a recent result, for paths that cannot afford a system call each time.
     pub(super) fn is_open_cached(&self) -> bool {
         const MAX_AGE: Duration = Duration::from_millis(1);
+        if TRUSTS_DESCRIPTORS.load(Ordering::Relaxed) {
+            return true;
+        }
         let checked_at = Moment(self.checked_at.load(Ordering::Relaxed));
         if SystemClock.now().since(checked_at) < MAX_AGE { !self.known_closed() } else { self.is_open() }
     }
@@ -212,6 +227,18 @@ mod tests {
         assert!(holds_in_a_child(|| mutex.lock().is_some_and(|value| *value == 5)));
         let _held = mutex.lock().unwrap();
         assert!(holds_in_a_child(|| mutex.lock().is_none()));
+    }
+
+    #[test]
+    fn trusted_descriptors_are_not_checked() {
+        let mut canary = DescriptorCanary::new().unwrap();
+        canary.identity = Some((0, 0));
+        // The setting is for the whole process, so only a child changes it.
+        assert!(holds_in_a_child(|| {
+            trust_descriptors();
+            canary.is_open() && canary.is_open_cached()
+        }));
+        assert!(!canary.is_open());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub use call::{catch_panic, panic_error, unless_dying};
 pub use entry::{attach_runtime, release_on_signal};
 pub(crate) use entry::{block_with_budget, process, run, run_to_completion};
 pub(crate) use fork::InheritedMutex;
-pub use fork::{PerProcess, ProcessIdentity, ProcessLocal};
+pub use fork::{PerProcess, ProcessIdentity, ProcessLocal, trust_descriptors};
 #[cfg(quorlock_sim)]
 pub(crate) use process::SIMULATED;
 pub(crate) use process::{Process, ShutdownCause, ShutdownHook};
