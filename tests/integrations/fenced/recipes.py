@@ -1,4 +1,4 @@
-"""The recipes of docs/orms.md, the tested cells of its table, and where their packages are installed."""
+"""The recipes of docs/orms.md, the tested cells of the table in README.md, and where their packages are installed."""
 
 import re
 
@@ -10,7 +10,8 @@ from .matrix import case
 ORMS = ROOT / "target/orms"
 COLUMNS = [["postgresql"], ["mysql", "mysql-9"], ["sqlite"]]
 PAGE = pages.page_with("\n## Alembic\n")
-ROWS = re.findall(r"^\| \[(.+)\]\(#(.+)\) \| (\S+) \|(.*)\|$", PAGE, re.MULTILINE)
+TABLE = (ROOT / "tests/integrations/fenced/README.md").read_text(encoding="utf-8")
+ROWS = re.findall(r"^\| \[(.+)\]\(\S+/orms\.md#(.+)\) \| (\S+) \|(.*)\|$", TABLE, re.MULTILINE)
 CELLS = [
     case(database, library, anchor, language)
     for library, anchor, language, cells in ROWS

@@ -63,12 +63,16 @@ class Recipe:
     """Whether the file only starts the server, and the work is in another."""
     revision: str | None = None
     """The page as `COMMIT:PATH`, if it is not in the working tree."""
+    folder: str | None = None
+    """The folder that has the file, if the manual links to it instead of printing it."""
     drain: Drain | None = None
     ttl: int = TTL
 
     def page(self):
         if self.revision:
             return subprocess.check_output(["git", "show", self.revision], cwd=ROOT, text=True)
+        if self.folder:
+            return f"```\n// {self.file}\n{(ROOT / self.folder / self.file).read_text()}```\n"
         return page_of(self.file, self.phrase)
 
     def with_short_drain(self):
@@ -228,7 +232,7 @@ RECIPES = {
     ),
     "c_worker": worker(
         "daemon.c", c("daemon.c"), ('puts("report");', "while (observed_step(client, lease) && quorlock_lease_held(lease)) {}"),
-        drain=Drain(keeps_its_lock, [("(client, 20000)", "(client, 1000)")]),
+        drain=Drain(keeps_its_lock, [("(client, 20000)", "(client, 1000)")]), folder="examples/c-api",
     ),
     "java_worker": worker(
         "Worker.java", java("Worker", "Worker.java"), ("System.out.println(lease.fence());", "while (example.Work.step(lease.fence())) {}")
@@ -245,7 +249,9 @@ RECIPES = {
         "leader.mjs", script("node", "leader.mjs"),
         ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()"),
     ),
-    "c_election": election("election.c", c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2),  # The work is its parameter.
+    "c_election": election(  # The work is its parameter.
+        "election.c", c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2, folder="examples/c-api"
+    ),
     "rust_election": election(
         "election.rs", rust("election_main.rs"), ('println!("fencing token {}", term.fence())', "while work::step(term.fence()).await {}"),
         changes=[("from_secs(5)", "from_secs(1)")],

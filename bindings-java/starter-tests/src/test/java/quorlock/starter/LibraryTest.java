@@ -15,7 +15,7 @@ import quorlock.testbed.Await;
 import shop.Wallet;
 import shop.Work;
 
-/** What "tested" means in docs/orms.md, for each library. Here the lock protects the first wallet. */
+/** What "tested" means in tests/integrations/fenced/README.md. Here the lock protects the first wallet. */
 abstract class LibraryTest extends SharedShopTest {
     private final Instance impatient = start("quorlock.fence.wait-time=50ms");
 
