@@ -1,6 +1,13 @@
 import { EventEmitter } from 'node:events'
 
-/** A URL, or an ioredis `Redis` or `Cluster`. Only its settings are used, because the locks open their own connection. Mocks are rejected. */
+/**
+ * A URL, or an ioredis `Redis` or `Cluster`. Only its settings are used, including `keyPrefix`, because the locks open their own connection.
+ *
+ * Mocks, node-redis clients and TLS settings that quorlock cannot enforce are rejected with QUORLOCK_INVALID, and several `Cluster` clients cannot
+ * form a quorum. A client that OpenTelemetry or Sentry has instrumented is accepted. A subclass or proxy that changes commands is probed before
+ * each acquire, with a temporary key and two round trips, and is rejected if it adds a key prefix. A client with `natMap`, a custom connector or an
+ * unknown setting is probed too. That setting is ignored, so the announced addresses must be reachable.
+ */
 type Client = string | URL | { quit(): Promise<unknown> }
 
 /** redlock's settings. */
@@ -64,6 +71,7 @@ declare class Lock {
   readonly attempts: ExecutionResult['attempts']
   /** The fencing token, or undefined for a lock that you constructed yourself. */
   readonly fence: number | undefined
+  /** When the lock ends, in ms since the epoch. It is at most a year away. */
   expiration: number
   release(): Promise<ExecutionResult>
   extend(duration: number): Promise<Lock>
@@ -95,7 +103,7 @@ interface Lock4 {
   extend(ttl: number, callback?: Callback<Lock4>): Promise<Lock4>
 }
 
-/** The calls that only redlock 4 has. They reject with a LockError, and emit `clientError` for each server that fails. */
+/** The calls that only redlock 4 has. Their promises are native and reject with a LockError. They emit `clientError` for each server that fails. */
 declare class Redlock4Calls extends EventEmitter {
   static readonly LockError: typeof LockError
   /** Acquires one or more resources for `ttl` ms, in FIFO order. */
@@ -136,9 +144,17 @@ declare class Redlock4 extends Redlock4Calls {
 /**
  * A drop-in replacement for redlock 5 that uses the same keys. A failed call emits `error` for each server that voted against it.
  *
+ * A call waits once, for `retryCount * retryDelay` ms, and emits nothing if it succeeds. Connection errors have quorlock's wording, with details in
+ * `error.cause`. A string in place of the array of resources is rejected. A caller that waits for several resources holds the first ones meanwhile.
+ *
+ * In an outage, a call retries for about as long as the ioredis client would, or until its own timeout if that is later. By default, that is 10.5 s
+ * in ioredis 5 and 73 s in 6, which `commandTimeout` or `maxRetriesPerRequest` changes; `null` means forever. A `Cluster` has 10.5 s, which
+ * `maxRetriesPerRequest` in `redisOptions` changes. A URL, or a client without an offline queue, adds no time. The original can wait longer in a
+ * stall, with a slow `retryStrategy`, or with several retries.
+ *
  * Calls stop retrying when the ioredis client gives up or is closed, which cannot be noticed with a `lazyConnect` client that has not connected. An
- * extension retries error replies such as `OOM` for 30 s or its timeout. That limit does not apply to a release, to a wait without a timeout, or
- * while the other servers can form a majority.
+ * acquire or extension retries `OOM`, `NOREPLICAS`, `READONLY` and `MISCONF` for 30 s beyond its timeout, because a failover causes those too. That
+ * limit does not apply to a release, to a wait without a timeout, or while the other servers can form a majority.
  */
 declare class Redlock extends Redlock4Calls {
   constructor(clients: Iterable<Client>, settings?: Partial<Settings>, scripts?: Scripts)
@@ -150,11 +166,15 @@ declare class Redlock extends Redlock4Calls {
   extend(existing: Lock, duration: number, settings?: Partial<Settings>): Promise<Lock>
   /** Releases the lock and hands it to the first waiter. */
   release(lock: Lock, settings?: Partial<Settings>): Promise<ExecutionResult>
-  /** Runs `routine` under the lock and returns its result. The lock is renewed even while the event loop is blocked. */
+  /**
+   * Runs `routine` under the lock and returns its result. The lock is renewed every third of `duration`, even while the event loop is blocked.
+   * The signal aborts when the duration ends without a renewal.
+   */
   using<T>(resources: string[], duration: number, routine: (signal: RedlockAbortSignal) => Promise<T>): Promise<T>
   using<T>(resources: string[], duration: number, settings: Partial<Settings>, routine: (signal: RedlockAbortSignal) => Promise<T>): Promise<T>
   /**
    * Quits the ioredis clients. Once all of them are closed, an acquire that is granted releases its lock and fails, so a standby is not elected.
+   * Its wait fails at the latest when its turn comes, even with `retryCount: -1`.
    * `release` and `extend` still work. The drop-in's own connections do not keep the process alive.
    */
   quit(): Promise<void>

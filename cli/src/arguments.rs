@@ -32,6 +32,16 @@ QUORLOCK_FENCE (the fencing token) and the signals sent to quorlock. If the leas
 and its descendants get SIGTERM, and SIGKILL before the lease expires. On Windows they are terminated without notice.
 A scheduled job also gets QUORLOCK_TICK, and QUORLOCK_LAST_TICK, the last tick that has succeeded.
 
+A daemon holds nothing. If quorlock cannot tell whether a process is one, as with start-stop-daemon --background
+--output, it keeps the lock. On macOS, `cannot signal process group` can also be about a job that has already exited.
+
+The command inherits variables, descriptors, limits and ignored signals. However, the Python package resets SIGPIPE and
+SIGXFSZ, and the npm package resets ignored signals on macOS or when you start it with node. Under timeout, prompts
+need timeout --foreground.
+
+A job with --shared can exceed its --wait while other shared jobs pass through the queue. Without the Redis permissions
+for read-write locks, an exclusive job of the same name can exit with 77.
+
 Exit status: the command's own, or
    64  invalid arguments         69  servers unreachable       75  lock is held
    76  lock was lost             77  servers refused access   124  --max-time expired
@@ -43,7 +53,10 @@ const STATUS: &str = "Examples:
   quorlock status backup --max-age 26h     has it succeeded recently?
   quorlock status --summary                one row for each lock, the busiest first
   quorlock status --jobs                   list all scheduled jobs
-  quorlock status --prefix orders/ --json";
+  quorlock status --prefix orders/ --json
+
+Without a name, it scans all keys. A scan that fails midway leaves its JSON array unclosed. With --exact-keys, a scan
+misses a name such as a}b, so pass that name.";
 
 const PING: &str = "Examples:
   export QUORLOCK_URL=redis://a,redis://b,redis://c
@@ -58,6 +71,15 @@ const DOCTOR: &str = "Examples:
   quorlock doctor --accept persistence,fifo          in a deploy script
 
 Each check is ok, a risk, or unknown. Each fix names its cost. It changes no setting, and takes only a test lock.
+Without quorlock's SQL schema, test-lock checks only that this user could install it.
+
+Some checks stay unknown without further permissions: CONFIG GET and CLUSTER SLOTS on Redis, REPLICATION SLAVE and
+REPLICATION CLIENT on MySQL, conf and cons on ZooKeeper. Without pg_monitor, a renamed WAL archiver counts as a
+standby. On Neon, persistence and replication are always unknown.
+
+It can miss replication filters, and disconnected or hidden replicas. It does not see a pooler's limits, two addresses
+of one machine, further hosts of a SQL URL, unrelated ZooKeeper servers in one URL, compaction or free space. It does
+not show a quorum's default restart guard.
 
 Exit status: 0 if no risk was found, 1 for a risk that is not accepted (with --strict, also an unknown check), 69 if no lock can be granted, 64 for invalid arguments";
 

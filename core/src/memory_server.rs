@@ -19,6 +19,20 @@ use std::time::Duration;
 /// own. In a script, `pcall(redis.call, …)` catches a table instead of a string.
 ///
 /// Every method fails with Unavailable if the system cannot create a thread or file descriptor.
+///
+/// # Commands
+/// Lua has `string`, `table` and `math`, but no `cjson`, `bit`, `redis.log`, `redis.setresp`, `redis.replicate_commands` or RESP3 types.
+/// Only these commands exist:
+///
+/// | Type | Commands |
+/// |---|---|
+/// | Keys | DEL, UNLINK, EXISTS, TYPE, RENAME, EXPIRE, PEXPIRE, PERSIST, TTL, PTTL |
+/// | Strings | GET, MGET, SET (NX, XX, EX, PX, KEEPTTL, GET), MSET, INCR, DECR, INCRBY, DECRBY, APPEND, STRLEN |
+/// | Hashes | HGET, HMGET, HGETALL, HEXISTS, HLEN, HSET, HDEL, HINCRBY |
+/// | Lists | LPUSH, RPUSH, LPOP, RPOP, LRANGE, LLEN |
+/// | Sets | SADD, SREM, SMEMBERS, SISMEMBER, SCARD |
+/// | Sorted sets | ZADD, ZREM, ZSCORE, ZRANK, ZCARD, ZRANGE and ZRANGEBYSCORE (WITHSCORES or LIMIT) |
+/// | Other | TIME, PING, PUBLISH |
 #[derive(Debug, Clone)]
 pub struct MemoryServer {
     name: String,

@@ -170,8 +170,11 @@ def fenced_transaction[Db](
             of psycopg or asyncpg. A connection must not be in a transaction. Inside `atomic` or a session's `begin`, the block is a
             savepoint. A transaction that a session has begun by itself ends with the block. A session's objects are read again.
             Rows that the transaction has created, and whatever it has loaded or flushed after an earlier claim, do not make a session invalid. The
-            claim drops the `and_` filters and `with_expression` values of loaded objects. An AsyncSession with `expire_on_commit=False` needs
-            `expunge_all()` in each round of a loop that loads a collection.
+            claim drops the `and_` and `contains_eager` filters, `with_expression` values and untracked JSON changes of loaded objects.
+            An AsyncSession with `expire_on_commit=False` needs `expunge_all()` in each round of a loop that loads a collection. In an
+            AsyncSession, plain `get`, streams, `RETURNING` and unlocked reads of versioned objects return the values from the time of the
+            claim, unless you use `populate_existing`. Before you add to a collection through its backref, load it with
+            `await session.refresh(cart, ["lines"])`, or listeners and `ordering_list` see only a part.
         lease: The lease of a lock, write lock, multi-lock, election or run-once job.
         wait: Timeout in seconds for an earlier transaction to end. Defaults to the connection's lock timeout, or to 10 s if PostgreSQL
             has none.

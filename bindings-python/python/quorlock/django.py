@@ -1,4 +1,17 @@
-"""What a Django project needs for fenced transactions: a migration operation, and the router that a claim installs."""
+"""What a Django project needs for fenced transactions: a migration operation, and the router that a claim installs.
+
+Without this module too, a lock or job that the blocking `Client` acquires on the thread of an outer `atomic`, and that has written in
+it, is kept until that transaction ends. quorlock recognizes writes through an execute wrapper on each connection.
+
+- A rollback to a savepoint that undoes all of its writes counts as a rollback.
+- With several databases, the lock is kept until the last one has ended.
+- The thread can acquire a kept lock again through the same client. The first acquire's options apply, so `max_hold` and
+  `renew=False` must allow for the whole transaction.
+- Four calls raise `DeadlockError` immediately: an upgrade of a kept read lock, a job with a kept lock's name, a second tick of an
+  uncommitted scheduled job, and that job's `forget`.
+- A semaphore is released as usual, unless the lease has all of its permits.
+- In `TestCase`, the outermost `atomic` of your own code counts as the transaction.
+"""
 
 from typing import Any
 

@@ -56,6 +56,8 @@ impl Client {
 
     /// Returns a lock's holder, remaining time and number of waiters, without changing anything.
     ///
+    /// On etcd and ZooKeeper, it reports no fencing token for a free lock.
+    ///
     /// # Errors
     /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond.
     /// - [`Refused`](crate::ErrorKind::Refused): permissions are missing, or the key is not a lock.
@@ -82,6 +84,9 @@ impl Client {
     ///
     /// With `exact_keys`, recently held names are included. This scans all keys of each server, about 500 per command,
     /// and needs permission to run SCAN.
+    ///
+    /// On etcd, it can time out from about 100,000 stored job results on, and fails with `not valid etcd gRPC` above 64 MiB. Held locks
+    /// are not affected.
     ///
     /// # Errors
     /// Unavailable, Refused or Closed, as for [`Client::inspect`].

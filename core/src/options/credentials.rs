@@ -68,7 +68,10 @@ pub(crate) fn has_stray_whitespace(password: &str) -> bool {
 /// A function that returns the current [`Credentials`], for passwords that rotate and tokens that expire.
 ///
 /// The client calls it for new connections, after a rejected login, and once a minute while it is connected to Redis. Each call has a
-/// thread of its own, so the function may block without delaying renewals. If it fails or is slow, the client uses its previous result.
+/// thread of its own, so the function may block without delaying renewals. Open connections never wait for it.
+///
+/// If it fails or takes over 250 ms, a new connection uses the previous result. Without a usable result, a call waits up to 5 s, and then
+/// fails with a retryable connection error.
 #[derive(Clone)]
 pub struct CredentialsProvider {
     /// The provider's name in messages.

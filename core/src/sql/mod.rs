@@ -6,6 +6,23 @@
 //!
 //! This module does no I/O. It produces statements, which you run with your own driver. [`Claim`] also interprets their results and
 //! errors, and [`Block`] confirms that the transaction is still the same before you commit.
+//!
+//! # Writing the claim yourself
+//!
+//! Let `id` be the SHA-256 of the lock's key, such as `lock:{orders/42}`, in hex, and `now` the microseconds since 1970. Use the statement
+//! as [`claim_statement`] describes.
+//!
+//! ```sql
+//! -- PostgreSQL, where the real statement also bounds its wait. SQLite has max instead of GREATEST.
+//! INSERT INTO quorlock_fences (id, fence, claimed_at) VALUES (:id, :fence, :now)
+//! ON CONFLICT (id) DO UPDATE SET fence = GREATEST(quorlock_fences.fence, excluded.fence),
+//!   claimed_at = GREATEST(quorlock_fences.claimed_at + 1, excluded.claimed_at) RETURNING fence;
+//!
+//! -- MySQL and MariaDB. A stale token causes an overflow on purpose, which is error 1690.
+//! INSERT INTO quorlock_fences (id, fence, claimed_at) VALUES (:id, :fence, :now)
+//! ON DUPLICATE KEY UPDATE fence = IF(fence <= :fence, :fence, fence + 9223372036854775807),
+//!   claimed_at = GREATEST(claimed_at + 1, :now);
+//! ```
 
 mod block;
 mod claim;

@@ -7,8 +7,31 @@
 They subclass the originals and use the same Redis key, so the two exclude each other. A generated token has 73
 characters, and is no UUID. Acquiring, extending and releasing go through quorlock's own connection.
 
-A lock with a `timeout` is restored after a restart or a failover for as long as its object lives, and one without a
-`timeout` while its `with` block runs. A lock with a custom `token` is never restored.
+A lock with a `timeout` is restored after a restart or a failover, with its extensions, for as long as its object and the
+thread that has its token live. One without a `timeout` is restored while its `with` block runs. A lock with a custom
+`token` is never restored.
+
+That connection has the settings of your client. If it would not reach the same keys, the call raises `DataError`:
+
+- A pool on which you have called `select(n)` is rejected, so pass `db=n`. To notice that, each acquire sends `CLIENT INFO`.
+- A fake such as fakeredis is rejected, and so is a TLS setting that quorlock cannot enforce, such as `ssl_ciphers`.
+- A subclass or proxy that changes commands is probed before each acquire, with a temporary key and two round trips. One that adds
+  a key prefix, such as kombu's `global_keyprefix`, is rejected, so pass a plain client and prefix the name.
+- A client with `address_remap` or an unknown setting is probed too. The setting is ignored, so the announced addresses must be reachable.
+- A client that OpenTelemetry or Sentry has instrumented is accepted. valkey-py works if redis-py is installed too.
+
+In an outage, a call retries for about as long as your client's `retry` would, or until its own timeout if that is later. With the
+defaults of `Redis(...)`, that is 10.5 s in redis-py 8.1 and 8.2, and 28 s in 6.0 to 7.4. A client from `from_url` adds no time.
+The original can wait longer in a stall, or with several retries. Unlike the original:
+
+- An acquire or extension retries `OOM`, `NOREPLICAS`, `READONLY` and `MISCONF` for 30 s beyond its timeout, because a failover
+  causes those too.
+- A wait keeps its place through an outage, and then raises `ConnectionError`. Without `blocking_timeout`, it tolerates an outage
+  as long as `timeout`, or 30 s.
+- A wrong password or a missing permission raises `ResponseError`.
+- A custom `token`, no `timeout`, or one below 1 s costs another round trip. If an outage begins just then, an acquire with a
+  custom `token` fails.
+- A subclass's `do_acquire` and `LUA_RELEASE_SCRIPT` are not used.
 """
 
 import contextlib

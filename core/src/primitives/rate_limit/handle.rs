@@ -18,6 +18,13 @@ const MAX_COMBINED: usize = 100;
 /// tokens taken by all, so together they get at most the highest rate and the largest burst. A limit with a shorter
 /// period never refills one with a longer period, and reservations made under another rate keep their times. Limits that must all hold,
 /// such as one per second and one per hour, each need their own name, or a call counts twice.
+///
+/// A strict limit can be exceeded if the server's clock is set back while a refund is delayed. A waiter for a combined limit can be overtaken
+/// three times before it reserves its tokens.
+///
+/// On a quorum, the limit can be refilled if a majority loses its data within one period. For up to one period after restarts, an overloaded
+/// limit may deny every call, unless a majority is up and has not restarted. Waiters can return together with more than `burst` tokens,
+/// although the average rate holds.
 #[derive(Clone)]
 pub struct RateLimit {
     pub(super) client: ClientHandle,
