@@ -43,7 +43,7 @@ const drivers = [
     read: async (db, sql, values) => db.prepare(sql).raw().get(values),
   },
   {
-    // node:sqlite, from Node 22.5 on. Others that have these methods can also `run`.
+    // node:sqlite. Others that have these methods can also `run`.
     ...sqlite,
     fits: (db) => can(db, 'prepare', 'exec', 'open') && !can(db, 'run'),
     update: async (db, sql, values) => db.prepare(sql).run(...values).changes,

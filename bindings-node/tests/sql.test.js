@@ -342,15 +342,6 @@ test('mariadb: with innodb_snapshot_isolation, a conflict is decided in a new tr
   }
 })
 
-test('node:sqlite as it is in Node 22.5', async (t) => {
-  const { db, ...rest } = await store(t, 'node:sqlite')
-  const { name, now } = await table(rest, [[1, 'new', 0]])
-  const old = Object.fromEntries(['open', 'close', 'prepare', 'exec'].map((method) => [method, db[method].bind(db)]))
-  assert.equal(await write(old, name, 'paid', 5), true)
-  await refused(upsert(old, name, 'late', 4), 5)
-  assert.deepEqual(await now(), [[1, 'paid', 5]])
-})
-
 test('postgresql: a conflict of transactions stays its own error', async (t) => {
   const [ours, other] = [await store(t, 'postgresql'), await store(t, 'postgresql')]
   const { name } = await table(other, [[1, 'new', 0], [2, 'new', 7]])

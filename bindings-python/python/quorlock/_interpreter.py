@@ -36,7 +36,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, suppress
 from contextvars import Context, ContextVar
-from types import AsyncGeneratorType, CodeType, FrameType, MethodType, SimpleNamespace
+from types import AsyncGeneratorType, CodeType, FrameType, SimpleNamespace
 from typing import Any, TypeAlias, TypeGuard
 
 from ._errors import InternalError
@@ -45,7 +45,7 @@ from ._hosts._lazy_asyncio import asyncio
 Origin: TypeAlias = weakref.ref[object] | tuple[int, CodeType, int] | None
 """An ExitStack's callbacks, or the id, code and position of a frame."""
 
-THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
+THREADS_INHERIT = bool(sys.flags.thread_inherit_context)
 """Whether a new thread starts with a copy of its creator's context, as on free-threaded Python or with `-X thread_inherit_context=1`."""
 
 _FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
@@ -307,9 +307,8 @@ def task_in_stack(callbacks: object) -> "asyncio.Task[Any] | None":
     """Return the task that is in the `async with` statement of the AsyncExitStack that has these callbacks."""
     for task in asyncio.all_tasks():
         for coroutine in _coroutines(task):
-            # The statement keeps the stack's `__aexit__`: as a bound method, or as the function and its `self`.
-            for value, following in itertools.pairwise([*gc.get_referents(coroutine), None]):
-                function, stack = (value.__func__, value.__self__) if type(value) is MethodType else (value, following)
+            # The statement keeps the stack's `__aexit__`, followed by its `self`.
+            for function, stack in itertools.pairwise(gc.get_referents(coroutine)):
                 if function is AsyncExitStack.__aexit__ and getattr(stack, "_exit_callbacks", None) is callbacks:
                     return task
     return None

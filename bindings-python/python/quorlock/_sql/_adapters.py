@@ -211,7 +211,7 @@ class DbApi(Adapter):
         if "psycopg.Connection" in classes:
             settings = {"autocommit": False}
         elif "sqlite3.Connection" in classes:
-            settings = {"isolation_level": "DEFERRED", **({"autocommit": LEGACY} if hasattr(connection, "autocommit") else {})}
+            settings = {"isolation_level": "DEFERRED", "autocommit": LEGACY}
 
         def apply(values: dict[str, object]) -> None:
             for name, value in values.items():
