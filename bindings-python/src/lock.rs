@@ -3,6 +3,7 @@
 use crate::call::Call;
 use crate::convert;
 use crate::errors;
+use crate::flight::Flight;
 use crate::inspect;
 use crate::lease::Lease;
 use pyo3::IntoPyObjectExt;
@@ -73,6 +74,10 @@ impl Lock {
     fn try_acquire(&self, blocks: Vec<u64>) -> Call {
         let lock = self.0.clone().inside(blocks);
         Call::new(async move { lock.try_acquire().await }, |py, lease| lease.map(Lease::new).into_py_any(py))
+    }
+
+    fn flight(&self) -> Flight {
+        Flight(self.0.flight())
     }
 
     /// See `quorlock::bridge::find_reentrant`.

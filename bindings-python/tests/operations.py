@@ -80,6 +80,23 @@ async def lock_that_is_busy(client, case):
 
 
 @operation
+async def get_or_run(client, case):
+    stored = []
+
+    async def read():
+        await work()
+        return stored[0] if stored else None
+
+    async def make(_):
+        await work()
+        stored.append("made")
+        return "made"
+
+    assert await client.get_or_run(case.busy(case.key), read, make) == "made"
+    assert await client.get_or_run(case.key, read, make) == "made"
+
+
+@operation
 async def lock_all(client, case):
     async with client.lock_all([case.key, case.key + "2"]):
         await work()

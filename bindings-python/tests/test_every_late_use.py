@@ -20,6 +20,7 @@ HARMLESS = {
 HARMLESS_AFTER_CLOSE = [
     *HARMLESS,
     *["Client.close", "Client.__enter__"],  # A second clean-up.
+    "Client.get_or_run",  # The repeated call is a hit.
     *["Client.stats", "Client.rate_limit_stats", "Client.prometheus"],  # The final counts.
     *["*.__init__", "FenceGate.*", "MemoryServer.*", "redis_lock.*"],  # They do not belong to the client.
     # These only create an object, whose use fails.

@@ -22,7 +22,7 @@ PAIRS = [
 VERBS = {
     quorlock.Client: {"lock", "acquire", "try_acquire", "locked", "ping", "inspect", "break_lock", "stats", "prometheus", "close"}
     | {"atomic", "rate_limit", "adopt", "lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis"}
-    | {"scheduled", "job_record", "job_metrics", "names", "status", "rate_limit_stats"},
+    | {"scheduled", "job_record", "job_metrics", "names", "status", "rate_limit_stats", "get_or_run"},
     quorlock.Lock: {"name", "acquire", "try_acquire"},
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}
     | {"release", "export", "wait_lost", "names", "downgrade"},
@@ -63,7 +63,7 @@ def test_names_and_signatures(sync: type, twin: type) -> None:
         for parameter in ours:
             assert ours[parameter].kind == theirs[parameter].kind
             assert ours[parameter].default == theirs[parameter].default
-            if parameter != "body":
+            if parameter not in ("body", "read", "make"):
                 assert ours[parameter].annotation == theirs[parameter].annotation
 
 

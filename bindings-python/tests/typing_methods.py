@@ -50,3 +50,16 @@ async def campaigns(client: AsyncClient) -> None:
     assert_type(await asyncio.create_task(election.campaign()), AsyncLease)
     async with election.campaign() as term:
         assert_type(term.lost_reason, Literal["expired", "taken", "max_hold", "closed"] | None)
+
+
+async def single_flight(client: Client, async_client: AsyncClient, cache: dict[str, int]) -> None:
+    async def read() -> int | None:
+        return cache.get("a")
+
+    async def make(lease: AsyncLease) -> int:
+        return lease.fence
+
+    assert_type(client.get_or_run("a", lambda: cache.get("a"), lambda lease: lease.fence), int)
+    assert_type(await async_client.get_or_run("a", read, make, wait=5), int)
+    client.get_or_run("a", lambda: cache.get("a"), make)  # type: ignore[arg-type]
+    await async_client.get_or_run("a", lambda: cache.get("a"), make)  # type: ignore[arg-type,return-value]

@@ -8,8 +8,8 @@ background until you release it:
         database.write(row, fence=lease.fence)
 
 A client also provides multi-locks (`lock_all`), semaphores (`semaphore`), read-write locks (`rw_lock`), leader election
-(`election`), run-once jobs (`run_once`), scheduled jobs (`scheduled`), rate limits (`rate_limit`) and atomic updates
-of Redis values (`atomic`).
+(`election`), single-flight (`get_or_run`), run-once jobs (`run_once`), scheduled jobs (`scheduled`), rate limits
+(`rate_limit`) and atomic updates of Redis values (`atomic`).
 
 `Client` is blocking, and `AsyncClient` has the same API for asyncio. Durations are seconds (an int or a float) or a
 `datetime.timedelta`. A default of `...` means the client's setting, or else the library's default. Every error derives
@@ -37,6 +37,7 @@ from ._errors import (
     QuorlockError,
     ResultNotStoredError,
     ServerRefusedError,
+    SharedFailureError,
     StaleFenceError,
     UnavailableError,
 )
@@ -110,6 +111,7 @@ __all__ = [
     "ServerRefusedError",
     "ServerStats",
     "ServerStatus",
+    "SharedFailureError",
     "StaleFenceError",
     "Stats",
     "Status",

@@ -96,6 +96,10 @@ class ConflictError(QuorlockError):
     kind = "conflict"
 
 
+class SharedFailureError(ConflictError):
+    """`get_or_run` waited for the `make` of another caller of this client, which failed. That exception is the `__cause__`."""
+
+
 class ServerRefusedError(QuorlockError):
     """The server rejected the request permanently. Fix its configuration or the key.
 

@@ -7,16 +7,18 @@ client takes part, because Django has no transactions in async code. A program t
 - `_transactions` watches each connection, and reports writes, savepoints, commits and rollbacks.
 - `_work` decides which leases are kept, and ends them.
 - `_caller` is what an acquire, a job and `close` ask.
+- `_reads` keeps `get_or_run` from missing a commit.
 """
 
 import sys
 
-__lazy_modules__ = ["quorlock._django._caller", "quorlock._django._work"]
+__lazy_modules__ = ["quorlock._django._caller", "quorlock._django._reads", "quorlock._django._work"]
 
 from ._caller import Caller, find_caller, watch_connections
+from ._reads import reading_latest
 from ._work import PendingRun, Work, record_claim
 
-__all__ = ["Caller", "PendingRun", "Work", "caller", "prepare", "record_claim"]
+__all__ = ["Caller", "PendingRun", "Work", "caller", "prepare", "reading_latest", "record_claim"]
 
 
 def prepare() -> None:

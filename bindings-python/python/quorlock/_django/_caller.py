@@ -107,7 +107,7 @@ def find_caller() -> Caller | None:
     if not _is_watching:
         watch_connections()
     watchers = []
-    for connection in _connections():
+    for connection in open_connections():
         watcher = watcher_of(connection)
         watcher.drop_failed_test_savepoint(connection)
         if is_in_transaction(connection):
@@ -123,11 +123,12 @@ def watch_connections() -> None:
 
         connection_created.connect(watcher_of)
         _is_watching = True
-        for connection in _connections():
+        for connection in open_connections():
             watcher_of(connection)
 
 
-def _connections() -> list[Any]:
+def open_connections() -> list[Any]:
+    """Return the calling thread's connections."""
     handler = getattr(sys.modules.get("django.db"), "connections", None)
     # Listing them would load the settings, which may be missing or half imported. Until somebody else has, there is no connection.
     if handler is None or "settings" not in vars(handler):

@@ -32,6 +32,8 @@ class Work:
         self.lease = lease
         self.job = job
         """The native class of the job whose lease this is."""
+        self.outlasts_claims = job is not None
+        """Whether the lock is kept even for a transaction that has claimed."""
         self.lenders: list[Work] = []
         """The kept work from which the lease has borrowed all of its locks."""
         self.new_names = lease.names
@@ -107,8 +109,8 @@ class Work:
     def _pending(self) -> list[Transaction]:
         if self.lease.shares_permits:
             return []
-        # A claim keeps the next holder out until the commit, but it cannot keep a job from counting as done.
-        return [each for each in self.first_writes if self.job is not None or each not in self.claims]
+        # A claim keeps the next holder out until the commit, but it cannot keep a job from counting as done, or a `read` from missing.
+        return [each for each in self.first_writes if self.outlasts_claims or each not in self.claims]
 
     def _is_outlasted_by_lenders(self) -> bool:
         """A lender's writes are older, so no rollback undoes them without undoing those of this lease."""
