@@ -25,7 +25,7 @@ use std::time::Duration;
 /// Requests with the same owner token take effect in the order in which they are first polled, so a release stays behind the acquire that
 /// it undoes. Every request may arrive twice, and must be idempotent. Every request has a timeout. The requests of holders,
 /// and claims, do not wait behind a burst of other calls.
-pub(crate) trait Backend: Locks + Inspection + Values + Send + Sync {
+pub(crate) trait Backend: Locks + Inspection + Demand + Values + Send + Sync {
     fn connection(&self) -> &dyn Connection;
     /// The address for messages, without credentials.
     fn address(&self) -> &str {
@@ -109,6 +109,16 @@ pub(crate) trait Inspection {
     /// Lists the keys of the values that start with `prefix` and end with `suffix`. The reply may have other keys too.
     fn scan_values(&self, prefix: String, _suffix: String) -> Response<Scanned> {
         self.scan(prefix)
+    }
+}
+
+/// Tells a holder whether somebody waits for its lock.
+pub(crate) trait Demand {
+    /// Whether a waiter other than the holder itself is kept out. One that is known to be dead does not count.
+    fn has_waiter(&self, keys: &Keys, holder_token: &str) -> Response<bool>;
+    /// The channel whose messages reach [`Observer::waiter_arrived`], if the backend announces waiters.
+    fn arrivals_channel<'a>(&self, _keys: &'a Keys) -> Option<&'a str> {
+        None
     }
 }
 
@@ -248,6 +258,8 @@ pub(crate) fn using<C, T: Send + 'static>(capability: Option<C>, send: impl FnOn
 pub(crate) trait Observer: Send + Sync {
     /// Delivers a notification from the backend at index `server`. `key` is the lock, if the backend names it.
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification);
+    /// A waiter has joined the queue of a lock at `key`, whose last fence is `fence`. The lock may be in another database.
+    fn waiter_arrived(&self, key: &str, fence: u64);
     /// A server has restarted, was replaced or has dropped keys that were in use, and may have lost locks.
     fn server_changed(&self);
     /// A server is evicting keys, or soon will. The result checks every lock, at a steady rate. It also

@@ -184,6 +184,11 @@ impl Subscription {
         Arc::ptr_eq(&self.subscriptions, subscriptions)
     }
 
+    /// Subscribes to another channel on the same server.
+    pub(crate) fn on_same_server(&self, name: &str) -> Subscription {
+        self.subscriptions.add_subscriber(name)
+    }
+
     /// Returns the state, and marks it as seen for [`Subscription::changed`].
     pub(crate) fn observe(&mut self) -> SubscriptionState {
         let current = self.cell.current.locked();

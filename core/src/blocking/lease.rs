@@ -101,4 +101,13 @@ impl Lease {
     pub fn wait_lost(&self, timeout: Option<Duration>) -> Result<Option<LostReason>> {
         wait(self.0.wait_lost(timeout))
     }
+
+    /// Waits until somebody waits for this lease's lock. Returns false if the lease ends first, or after `timeout` if there is one. Between
+    /// the steps of your work, pass a timeout of zero. See [`crate::Lease::wanted`] and [`crate::Lease::wait_wanted`].
+    ///
+    /// # Errors
+    /// Invalid if this client's own waiters would poll, or if it is called inside a callback. Closed in another process.
+    pub fn wait_wanted(&self, timeout: Option<Duration>) -> Result<bool> {
+        wait(self.0.wait_wanted(timeout))
+    }
 }

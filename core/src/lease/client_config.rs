@@ -97,6 +97,7 @@ impl ClientConfig {
             rate_limit_state: Slot::default(),
             job_state: Slot::default(),
             schedule_state: Slot::default(),
+            wanted_state: Slot::default(),
             flight_state: Slot::default(),
             atomic_state: Slot::default(),
             warned_of_retries_at: Default::default(),

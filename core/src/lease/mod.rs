@@ -20,3 +20,4 @@ mod observer;
 pub(crate) mod plain_watches;
 mod registry;
 pub(crate) mod rollback;
+mod wanted;

@@ -4,6 +4,7 @@ use super::acquiring::wakeups::Message;
 use super::client_state::ClientState;
 use super::eviction_checks;
 use super::holding::HeldLock;
+use super::wanted;
 use crate::backend::{interface::Observer, keys, mode::Mode, reply::Notification, request::Release};
 use crate::runtime::sync::Locked;
 use futures_util::future::{BoxFuture, FutureExt, OptionFuture};
@@ -27,6 +28,10 @@ impl Observer for ClientObserver {
         if client.plain_watches.count() > 0 {
             client.process.spawn(async move { client.plain_watches.check(&client).await });
         }
+    }
+
+    fn waiter_arrived(&self, key: &str, fence: u64) {
+        self.client().inspect(|client| wanted::watch::on_arrival(client, key, fence));
     }
 
     fn keep_locks_in_use(&self, recreate_on: Option<usize>) -> BoxFuture<'static, ()> {

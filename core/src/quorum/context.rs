@@ -34,6 +34,7 @@ pub(crate) struct ClientContext {
     pub atomic_state: Slot,
     pub job_state: Slot,
     pub schedule_state: Slot,
+    pub wanted_state: Slot,
     pub flight_state: Slot,
     /// See [`ClientContext::warn_of_retries`].
     pub warned_of_retries_at: Mutex<Option<Moment>>,

@@ -14,3 +14,4 @@ mod renewal;
 mod scoped;
 mod transfer;
 mod waiting;
+mod wanted;

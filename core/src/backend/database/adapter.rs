@@ -2,11 +2,11 @@
 
 use super::executor::{Body, Executor, Job, Operation, Priority};
 use super::grace_period::{self, GracePeriod};
-use super::session::whole_ms;
+use super::session::{also_admitted, whole_ms};
 use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, Snapshot, demand};
 use crate::backend::capability::Kind;
 use crate::backend::checks::{self, Examination, Finding};
-use crate::backend::interface::{Backend, Connection, Inspection, Locks, Values};
+use crate::backend::interface::{Backend, Connection, Demand, Inspection, Locks, Values};
 use crate::backend::keys::Keys;
 use crate::backend::reply::{
     AcquireReply, AttemptReply, Holders, LockState, MAX_FENCE, NewFence, Owner, Ownership, Pong, RecordReply, Response,
@@ -250,6 +250,22 @@ impl<S: DatabaseSession> Inspection for Adapter<S> {
             session.scan_values(&op.key, &suffix).await
         });
         Box::pin(self.0.started().run_uncounted(job).map_ok(|keys| Scanned { keys, commands: 1 }))
+    }
+}
+
+impl<S: DatabaseSession> Demand for Adapter<S> {
+    fn has_waiter(&self, keys: &Keys, holder_token: &str) -> Response<bool> {
+        let holder_token = holder_token.to_owned();
+        self.run(Operation::on_key(&keys.lock), |session, op| async move {
+            if session.has_own_waiter(&op.key) {
+                return Ok(true);
+            }
+            let Snapshot { holders, mut waiters, .. } = session.inspect(&op.key).await?;
+            waiters.retain(|token| *token != holder_token);
+            // A contender that has room is only passing through the queue.
+            let taken = holders.iter().map(|holder| demand(&holder.token).weight).sum();
+            Ok(also_admitted(taken, waiters.iter().map(String::as_str)).count() < waiters.len())
+        })
     }
 }
 

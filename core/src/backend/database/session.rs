@@ -205,6 +205,10 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Removes the holders with a smaller fence. Later holders get a larger one.
     fn evict(&self, key: &str, fence: u64) -> impl DbFuture<()>;
     fn inspect(&self, key: &str) -> impl DbFuture<Snapshot>;
+    /// Whether a waiter of this client is kept out of the lock. Needed only if [`DatabaseSession::inspect`] may miss such a waiter.
+    fn has_own_waiter(&self, _key: &str) -> bool {
+        false
+    }
     /// Returns a snapshot for each key, in order. The default suits a connection that pipelines its requests.
     fn inspect_all(&self, keys: &[String]) -> impl DbFuture<Vec<Snapshot>> {
         try_join_all(keys.iter().map(|key| self.inspect(key)).collect::<Vec<_>>())

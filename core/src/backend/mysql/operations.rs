@@ -408,6 +408,11 @@ impl DatabaseSession for MySql {
         self.update(format!("token = '', fence = {fence}, ends = {NOW}"), older).await.map(drop)
     }
 
+    /// The server does not know the waiters that have no connection.
+    fn has_own_waiter(&self, key: &str) -> bool {
+        self.queue.has_waiter(key)
+    }
+
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
         let Some(row) = self.row(key).await? else { return Ok(Snapshot::default()) };
         self.snapshot(row).await

@@ -125,6 +125,12 @@ impl Queue {
         self.connections.idle_timeout()
     }
 
+    /// Whether this client has a waiter for the lock.
+    pub(super) fn has_waiter(&self, key: &str) -> bool {
+        let is_queued = self.waiters.locked().values().any(|entry| entry.key == key);
+        is_queued || self.backlogs.locked().contains_key(key)
+    }
+
     /// Returns the queue lock that this token waits for, and whether it has it.
     pub(super) fn position(&self, token: &str) -> Option<(String, bool)> {
         self.waiters

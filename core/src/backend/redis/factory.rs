@@ -2,11 +2,11 @@
 
 use super::cluster::Cluster;
 use super::connection::Connector;
-use super::decode;
 use super::link::Link;
 use super::restart_guard::{Members, RestartGuard};
 use super::sender::Redis;
 use super::server::Server;
+use super::{decode, demand};
 use crate::backend::capability::{Capability, Kind};
 use crate::backend::interface::Backend;
 use crate::backend::setup::Setup;
@@ -29,6 +29,8 @@ fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
         let on_message = move |channel: &[u8], message: &[u8]| {
             if channel == own_channel.as_bytes() {
                 decode::notify(&*observer, index, message);
+            } else {
+                demand::on_announcement(&*observer, message);
             }
         };
         let process = endpoint.process;

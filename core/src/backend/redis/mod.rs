@@ -9,6 +9,7 @@ mod cluster_view;
 mod connection;
 mod constants;
 mod decode;
+mod demand;
 mod errors;
 mod factory;
 mod gate;

@@ -9,5 +9,6 @@ pub(crate) mod nesting;
 pub(crate) mod reentrancy;
 mod release;
 pub(crate) mod shared;
+mod wanted;
 
 pub use lease::Lease;
