@@ -44,6 +44,9 @@ scenarios! {
     server_killed slot_moves taken_lock_is_lost ttl_is_milliseconds two_servers wait_ends_with_deletion
     wait_ends_with_expiry wait_ends_with_release wait_is_bounded wait_that_ends_leaves_nothing wait_without_messages
     wait_zero_is_busy within within_shared wrong_type_is_refused
+    get_or_run get_or_run_after_a_failure get_or_run_hit get_or_run_invalid get_or_run_shares_a_failure
+    wanted wanted_after_a_waiter_left wanted_and_the_end_of_a_lease wanted_kinds wanted_shared wanted_without_messages
+    wanted_after_a_failover wanted_on_a_quorum wanted_when_a_slot_moves
 }
 
 mod every_version {
@@ -88,6 +91,8 @@ mod slow {
                 semaphore_invalid semaphore_more_permits semaphore_several server_frozen server_killed taken_lock_is_lost ttl_is_milliseconds
                 wait_ends_with_deletion wait_ends_with_release wait_that_ends_leaves_nothing wait_without_messages
                 wait_zero_is_busy within within_shared wrong_type_is_refused
+                get_or_run get_or_run_after_a_failure get_or_run_hit get_or_run_invalid get_or_run_shares_a_failure
+                wanted wanted_after_a_waiter_left wanted_and_the_end_of_a_lease wanted_kinds wanted_shared wanted_without_messages
             }
 
         pub mod every_version {

@@ -1,10 +1,12 @@
 //! Runs a scenario on the async API. `tests/conformance/README.md` defines the format.
 
 mod atomic_steps;
+mod get_or_run_steps;
 mod primitive_steps;
 mod scheduled_steps;
 
 use atomic_steps::AtomicSteps;
+use get_or_run_steps::Store;
 use primitive_steps::{Kept, PrimitiveSteps};
 use quorlock::{
     Client, ClientOptions, Credentials, CredentialsProvider, Error, ErrorKind, FenceGate, Lease, LockOptions,
@@ -37,6 +39,7 @@ struct Scenario {
     clients: HashMap<String, Client>,
     gates: HashMap<String, Arc<OnceLock<FenceGate>>>,
     kept: HashMap<String, Arc<Mutex<Kept>>>,
+    store: Store,
     slots: HashMap<String, Arc<Lease>>,
     replaced: Vec<Arc<Lease>>,
     /// The slot and the task of each background job, by name.
@@ -62,6 +65,7 @@ fn run_in(name: &str, bed: Arc<Mutex<PipedProcess>>) {
         clients: HashMap::new(),
         gates: HashMap::new(),
         kept: HashMap::new(),
+        store: Store::default(),
         slots: HashMap::new(),
         replaced: Vec::new(),
         jobs: HashMap::new(),
@@ -245,12 +249,15 @@ impl Scenario {
         let primitives = PrimitiveSteps { client: client.clone(), kept, lease: lease.clone() };
         let gate = self.gates.entry(actor).or_default().clone();
         let steps = AtomicSteps { atomic: client.atomic(), gate, bed: self.bed.clone() };
+        let store = self.store.clone();
         let future = async move {
             let begin = Instant::now();
             let outcome = match (steps.call(&operation, &args).await, primitives.call(&operation, &args).await) {
                 (Some(done), _) | (_, Some(done)) => done,
                 (None, None) => match primitives.call_scheduled(&operation, &args).await {
                     Some(done) => done,
+                    None if operation == "get-or-run" => store.get_or_run(client, args).await,
+                    None if operation == "calls" => Ok(store.calls(&args[0])),
                     None => call(client, lease, &operation, &args).await,
                 },
             };
@@ -364,6 +371,7 @@ async fn call(client: Client, lease: Option<Arc<Lease>>, operation: &str, args: 
             let limit = ms(&args[0]).expect("a time");
             word(tokio::time::timeout(limit, lease.lost()).await.map_or("none", LostReason::name))
         }
+        "await-wanted" => word(&lease().wait_wanted(Some(ms(&args[0]).expect("a time"))).await?.to_string()),
         "inspect" => {
             let lock = client.inspect(&args[0]).await?;
             let holder = lock.holder.unwrap_or_default();
