@@ -147,16 +147,17 @@ impl Client {
     /// Returns what `read` finds. Otherwise one caller of all processes runs `make` under the lock `name`.
     ///
     /// See [`Lock::get_or_run`], which also takes the lock's options.
-    pub fn get_or_run<N, T, E, R, M>(
+    pub fn get_or_run<N, T, E, R, F, M>(
         &self,
         name: N,
         read: R,
         make: M,
-    ) -> impl Future<Output = Result<Result<T, E>>> + use<N, T, E, R, M>
+    ) -> impl Future<Output = Result<Result<T, E>>> + use<N, T, E, R, F, M>
     where
         N: Into<String>,
         E: Display,
-        R: AsyncFnMut() -> Result<Option<T>, E>,
+        R: FnMut() -> F,
+        F: Future<Output = Result<Option<T>, E>>,
         M: AsyncFnOnce(&Lease) -> Result<T, E>,
     {
         self.lock(name).get_or_run(read, make)

@@ -39,14 +39,16 @@ impl Lock {
     /// let page = lock.get_or_run(load_page, async |_lease| render_and_save_page().await).await??;
     /// # Ok(()) }
     /// ```
-    pub fn get_or_run<T, E, R, M>(
+    pub fn get_or_run<T, E, R, F, M>(
         &self,
         mut read: R,
         make: M,
-    ) -> impl Future<Output = Result<Result<T, E>>> + use<T, E, R, M>
+    ) -> impl Future<Output = Result<Result<T, E>>> + use<T, E, R, F, M>
     where
         E: Display,
-        R: AsyncFnMut() -> Result<Option<T>, E>,
+        // With `AsyncFnMut`, the compiler could not prove that the call is `Send` if `read` borrows anything.
+        R: FnMut() -> F,
+        F: Future<Output = Result<Option<T>, E>>,
         M: AsyncFnOnce(&Lease) -> Result<T, E>,
     {
         let lock = self.clone();

@@ -3,6 +3,7 @@
 mod break_lock;
 mod election;
 mod faults;
+mod get_or_run;
 mod inspect;
 mod multi_lock;
 mod rate_limit;
