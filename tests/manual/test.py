@@ -26,6 +26,7 @@ from pathlib import Path
 
 from check_manual import MANUAL_CHECKS
 from runner import EXAMPLES, LANGUAGES, PROFILE, PYTHON, ROOT, TARGET, WORK, Bed, Process, prepare, run_tests
+from single_flight import SINGLE_FLIGHT_TESTS
 
 TTL = 3.0
 """The TTL in every long_work."""
@@ -679,7 +680,7 @@ def main(words: list[str]) -> int:
         fenced_transaction: ["rust"],
     }
     prepare()
-    return run_tests(programs | MANUAL_CHECKS, words)
+    return run_tests(programs | SINGLE_FLIGHT_TESTS | MANUAL_CHECKS, words)
 
 
 if __name__ == "__main__":

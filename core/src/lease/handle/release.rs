@@ -72,7 +72,8 @@ impl Lease {
     /// The lease keeps its fencing token. It is first extended by a full TTL, which is the time available to adopt it.
     /// After this call, it is neither held nor renewed here.
     ///
-    /// Treat the string as a secret: whoever has it owns the lock. It can be adopted once.
+    /// Treat the string as a secret: whoever has it owns the lock. It can be adopted once, so do not send it in a queue message: after a
+    /// crash, the redelivered job could not adopt it, and the lock would stay held for its TTL.
     ///
     /// # Errors
     /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost.

@@ -39,6 +39,9 @@ pub struct RunOnceOptions {
 
 /// A job that runs once across all workers, and stores its result. Created by [`Client::run_once`](crate::Client::run_once); cheap to
 /// clone.
+///
+/// A crash before the result is stored makes the job run again, with a larger fencing token, so fencing does not prevent a duplicate. For a
+/// payment, a credential or a cache, use [`Lock::get_or_run`].
 #[derive(Debug, Clone)]
 pub struct RunOnce {
     lock: Lock,
