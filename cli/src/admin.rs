@@ -143,7 +143,7 @@ pub(crate) fn watch(settings: &Settings, name: &str, json: bool) -> Outcome {
                 let mut state = (status.clone(), under_other_key);
                 state.0.lock.remaining = Duration::ZERO;
                 if in_outage || shown.as_ref() != Some(&state) {
-                    let now = humantime::format_rfc3339_seconds(SystemTime::now());
+                    let now = crate::time::format_second(SystemTime::now());
                     if json {
                         print(show::lock_json(name, &status))?
                     } else {

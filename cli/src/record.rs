@@ -1,9 +1,9 @@
 //! The record of a scheduled job in `status`: its text, its JSON and its checks.
 
 use crate::exit::{Failure, Outcome};
-use crate::time::{format_time, time};
+use crate::show::seconds;
+use crate::time::{format_duration, format_time, time};
 use clap::Args;
-use humantime::format_duration;
 use quorlock::bridge::{JobProgress, job_schedule};
 use quorlock::{JobRecord, RunRecord};
 use serde_json::{Value, json};
@@ -35,8 +35,7 @@ pub(crate) fn rows(record: &JobRecord, grace: Option<Duration>) -> Vec<(&'static
         let cause = run.exit_status.map(|status| format!("status {status}")).or(run.error_type.clone());
         let cause = cause.map(|cause| format!(" with {cause}")).unwrap_or_default();
         let took = run.duration.map(|time| format!(", took {}", format_duration(time))).unwrap_or_default();
-        let (tick, ago) =
-            (format_time(*tick), whole_seconds(record.read_at.duration_since(*started).unwrap_or_default()));
+        let (tick, ago) = (format_time(*tick), seconds(record.read_at.duration_since(*started).unwrap_or_default()));
         format!("tick {tick}: {}{cause} on {host}, attempt {attempt}, started {ago} ago{took}", outcome.name())
     };
     let Some(attempt) = &record.last_attempt else { return Vec::new() };
@@ -47,7 +46,7 @@ pub(crate) fn rows(record: &JobRecord, grace: Option<Duration>) -> Vec<(&'static
     rows.push(("cron", job_schedule(record).map_or_else(|| "unknown".to_owned(), ToString::to_string)));
     match JobProgress::of(record, grace) {
         Some(progress) => {
-            let wait = whole_seconds(progress.next_tick.duration_since(record.read_at).unwrap_or_default());
+            let wait = seconds(progress.next_tick.duration_since(record.read_at).unwrap_or_default());
             rows.push(("next", format!("tick {}, in {wait}", format_time(progress.next_tick))));
             rows.push(("missed", describe_missed(&progress).unwrap_or_else(|| "none".to_owned())));
         }
@@ -94,10 +93,6 @@ fn run_json(run: &RunRecord) -> Value {
     })
 }
 
-fn whole_seconds(time: Duration) -> String {
-    format_duration(Duration::from_secs(time.as_secs())).to_string()
-}
-
 impl Checks {
     pub(crate) fn any(&self) -> bool {
         self.overdue || self.max_age.is_some()
@@ -120,9 +115,8 @@ fn future_success(record: &JobRecord) -> Option<String> {
 
 fn stale_success(record: &JobRecord, max_age: Duration) -> Option<String> {
     let Some(age) = record.success_age() else { return Some("has no recorded success".to_owned()) };
-    (age > max_age).then(|| {
-        format!("last succeeded {} ago, which is over --max-age {}", whole_seconds(age), format_duration(max_age))
-    })
+    (age > max_age)
+        .then(|| format!("last succeeded {} ago, which is over --max-age {}", seconds(age), format_duration(max_age)))
 }
 
 fn missed_ticks(record: &JobRecord, grace: Option<Duration>) -> Option<String> {

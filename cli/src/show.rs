@@ -1,7 +1,7 @@
 //! Formats locks and servers as text and as JSON.
 
+use crate::time::{format_duration, format_second};
 use crate::{escape, record};
-use humantime::{format_duration, format_rfc3339_seconds};
 use quorlock::{Error, Holder, JobRecord, MAX_DURATION, ServerStatus, Status};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
@@ -21,7 +21,7 @@ pub(crate) fn paint(colour: u8, text: &str) -> String {
 }
 
 pub(crate) fn seconds(time: Duration) -> String {
-    format_duration(Duration::from_secs(time.as_secs())).to_string()
+    format_duration(Duration::from_secs(time.as_secs()))
 }
 
 pub(crate) fn holder(holder: &Holder) -> String {
@@ -55,10 +55,7 @@ pub(crate) fn job(name: &str, status: &Status, record: Option<&JobRecord>, grace
     if let Some(by) = &status.lock.holder {
         row("by", holder(by));
         if let Some(since) = since(status) {
-            row(
-                "since",
-                format!("{}, for {}", format_rfc3339_seconds(since), seconds(since.elapsed().unwrap_or_default())),
-            );
+            row("since", format!("{}, for {}", format_second(since), seconds(since.elapsed().unwrap_or_default())));
         }
         match status.lock.remaining {
             MAX_DURATION => row("ends", "never, unless it is released".to_owned()),
@@ -111,7 +108,7 @@ fn lock_value(name: &str, status: &Status) -> Value {
         "name": name,
         "held": is_held(status),
         "holder": status.lock.holder.as_ref().map(one),
-        "since": since(status).map(|since| format_rfc3339_seconds(since).to_string()),
+        "since": since(status).map(format_second),
         "remaining_ms": status.lock.remaining.as_millis() as u64,
         "fence": status.lock.fence,
         "permits": all(&status.permits),

@@ -1,9 +1,13 @@
-//! Parses the times and counts in flags and variables, and formats points in time.
+//! Parses the times and counts in flags and variables, and formats durations and points in time.
 
-use jiff::Timestamp;
+use jiff::fmt::friendly::{SpanParser, SpanPrinter};
+use jiff::{SpanRelativeTo, Timestamp};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// What humantime makes of `1y`: 365.25 days.
+const DAY: Duration = Duration::from_hours(24);
+/// 30.44 days.
+const AVERAGE_MONTH: Duration = Duration::from_secs(2_630_016);
+/// 365.25 days.
 const AVERAGE_YEAR: Duration = Duration::from_secs(31_557_600);
 
 /// A bare number is seconds, as for `flock` and `sleep`.
@@ -11,24 +15,33 @@ pub(crate) fn time(text: &str) -> Result<Duration, &'static str> {
     let text = text.trim().to_lowercase();
     let time = match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => sum_of_terms(&text).map(|time| if time == AVERAGE_YEAR { quorlock::MAX_DURATION } else { time }),
+        Err(_) => with_units(&text).map(|time| if time == AVERAGE_YEAR { quorlock::MAX_DURATION } else { time }),
     };
     let time = time.ok_or("expected a time such as 500ms, 30s, 5m or 1h30m")?;
     if time > quorlock::MAX_DURATION { Err("must not be over a year (365 days)") } else { Ok(time) }
 }
 
-/// Parses each term of `1h 30m` alone, because humantime panics if their sum is exactly 2^64 seconds.
-fn sum_of_terms(mut text: &str) -> Option<Duration> {
-    let mut sum = Duration::ZERO;
-    while let Some(unit) = text.find(char::is_alphabetic) {
-        let end = text[unit..].find(|c: char| c.is_ascii_digit()).map_or(text.len(), |next| unit + next);
-        sum = sum.saturating_add(humantime::parse_duration(&text[..end]).ok()?);
-        text = &text[end..];
-        if text.is_empty() {
-            return Some(sum);
-        }
-    }
-    None
+fn with_units(text: &str) -> Option<Duration> {
+    // jiff also accepts signs, `1:30:00` and a decimal comma, with which `1,000ms` would be one millisecond.
+    let is_plain = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains([':', ',']);
+    if is_plain { span(text).or_else(|| fraction_of_days(text)) } else { None }
+}
+
+/// Parses terms such as `1h 30m`, from the largest unit down. Only the last may have a fraction, and only of an hour or less.
+fn span(text: &str) -> Option<Duration> {
+    let span = SpanParser::new().parse_span(text).ok()?;
+    let years = AVERAGE_YEAR * span.get_years().try_into().ok()?;
+    let months = AVERAGE_MONTH * span.get_months().try_into().ok()?;
+    let rest = span.years(0).months(0).to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    Some(years + months + Duration::try_from(rest).ok()?)
+}
+
+/// Parses one term such as `1.5d` or `0.5 weeks`, to the nearest second.
+fn fraction_of_days(text: &str) -> Option<Duration> {
+    let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
+    let unit = span(&format!("1{unit}")).filter(|unit| *unit >= DAY)?;
+    let number: f64 = number.trim_end().parse().ok()?;
+    Duration::try_from_secs_f64((number * unit.as_secs_f64()).round()).ok()
 }
 
 pub(crate) fn ttl(text: &str) -> Result<Duration, &'static str> {
@@ -50,6 +63,23 @@ pub(crate) fn instant(text: &str) -> Result<SystemTime, &'static str> {
 /// Formats a time as in RFC 3339, in UTC.
 pub(crate) fn format_time(time: SystemTime) -> String {
     Timestamp::try_from(time).unwrap_or_default().to_string()
+}
+
+/// Like [`format_time`], without the fraction of a second.
+pub(crate) fn format_second(time: SystemTime) -> String {
+    format!("{:.0}", Timestamp::try_from(time).unwrap_or_default())
+}
+
+/// Formats a duration as the flags accept it, such as `2d 1h 30m`.
+pub(crate) fn format_duration(time: Duration) -> String {
+    let days = time.as_secs() / DAY.as_secs();
+    let rest = time - Duration::from_secs(days * DAY.as_secs());
+    let terms = SpanPrinter::new().unsigned_duration_to_string(&rest);
+    match days {
+        0 => terms,
+        _ if rest.is_zero() => format!("{days}d"),
+        _ => format!("{days}d {terms}"),
+    }
 }
 
 pub(crate) fn to_ms(time: SystemTime) -> u64 {

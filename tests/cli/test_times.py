@@ -31,6 +31,7 @@ NO_TIMES = [
     *["s", "1x", "1h 30", "1h h", "five", "nan", "inf", "1.s", ".5s", ".5d", "1.5.5d", "1e3s", "1_000ms", "99999999999999999999s"],
     *["-1", "-1s", "-1.5d", "+1s", "1h-1m", "1s ago", "1.5d ago"],
     *["1,5s", "1,000ms", "1h, 30m", "1:30", "1:30:00", "PT30S"],
+    *["30m 1h", "1h 1h", "1.5h 30m", "1.5d 2h"],
 ]
 GUARD = ["--restart-guard=true", "--max-ttl=1d"]
 
@@ -50,3 +51,9 @@ def test_each_spelling_has_its_length(cli):
 def test_other_spellings_are_refused(cli):
     assert [time for time in OVER_A_YEAR if not re.search("over a year|expected a time", complaint(cli, time))] == []
     assert [time for time in NO_TIMES if "expected a time" not in complaint(cli, time)] == []
+
+
+def test_status_prints_days_and_whole_seconds(cli, client):
+    with client.lock("job", ttl=(2 * DAY + 90 * MINUTE) / SECOND):
+        text = cli("status", "job").exits().out
+    assert re.search(r"since +[\d-]{10}T[\d:]{8}Z, for .+\n +ends +in 2d 1h \d+m", text), text

@@ -212,7 +212,7 @@ impl<'a> Supervisor<'a> {
         } else {
             progress.timeout_at = Some(now() + self.arguments.kill_after.unwrap_or(DEFAULT_KILL_AFTER));
             self.instruct(Instruction::Forward(Received { signal: SIGTERM, by_group: false, terminating: true }));
-            let max_time = humantime::format_duration(self.arguments.max_time.unwrap_or_default());
+            let max_time = crate::time::format_duration(self.arguments.max_time.unwrap_or_default());
             warnings.warn(format_args!("{name:?}: the job has exceeded --max-time {max_time}; sending SIGTERM"));
         }
     }

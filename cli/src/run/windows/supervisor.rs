@@ -91,7 +91,7 @@ impl<'a> Supervisor<'a> {
                 return end;
             }
             if let Some(max_time) = self.arguments.max_time.filter(|max_time| started.elapsed() >= *max_time) {
-                let (name, max_time) = (&self.arguments.name, humantime::format_duration(max_time));
+                let (name, max_time) = (&self.arguments.name, crate::time::format_duration(max_time));
                 warnings.warn(format_args!("{name:?}: the job has exceeded --max-time {max_time}; terminating it"));
                 return End::TimedOut;
             }
