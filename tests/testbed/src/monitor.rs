@@ -34,14 +34,15 @@ impl RecordedCommand {
             || self.args.iter().take(4).any(|key| key.starts_with("lock:client:"))
     }
 
-    /// Whether a client sent it, other than to read or write the restart guard's records, or to list the replicas. A client does that in
-    /// the background at any time, and reads the server's clock for it.
+    /// Whether a client sent it, other than to read or write the restart guard's records, to ask for reports of flushes, or to list the
+    /// replicas. A client does that in the background at any time, and reads the server's clock for it.
     pub fn is_counted(&self) -> bool {
         let clock = self.args == ["INFO", "server"] || self.args == ["TIME"];
         let survey = self.args == ["INFO", "replication"] || self.args == ["INFO", "memory"];
         let record =
             self.args.iter().take(4).any(|key| key.contains("client:servers:") || key.contains("client:grace"));
-        self.source == Source::Client && !clock && !record && !survey
+        let tracking = self.args.iter().take(2).eq(["CLIENT", "TRACKING"]);
+        self.source == Source::Client && !clock && !record && !survey && !tracking
     }
 }
 
