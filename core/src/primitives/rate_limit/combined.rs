@@ -88,7 +88,7 @@ impl RateLimit {
         earliest: Duration,
         latest: Duration,
     ) -> Result<(Option<Share>, Decision)> {
-        let limit = RateLimit { parts: vec![Part { weight: 1, ..part.clone() }], ..self.clone() };
+        let limit = RateLimit { parts: [Part { weight: 1, ..part.clone() }].into(), ..self.clone() };
         let (client, acquiring) = (client.clone(), Some(AcquireGuard::new(client.clone())));
         // The request completes even if the caller cancels, because only its reply shows whether there are tokens to return.
         runtime::run_to_completion(Box::pin(async move {

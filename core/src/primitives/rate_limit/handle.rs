@@ -7,6 +7,7 @@ use crate::backend::keys;
 use crate::backend::rate_limiter::Limit;
 use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
+use smallvec::SmallVec;
 use std::fmt;
 use std::sync::Arc;
 
@@ -28,9 +29,9 @@ const MAX_COMBINED: usize = 100;
 #[derive(Clone)]
 pub struct RateLimit {
     pub(super) client: ClientHandle,
-    pub(super) name: String,
+    pub(super) name: Arc<str>,
     /// A combined limit has more than one.
-    pub(super) parts: Vec<Part>,
+    pub(super) parts: Arc<[Part]>,
 }
 
 /// A single limit within a [`RateLimit`].
@@ -46,7 +47,7 @@ pub(super) struct Part {
 }
 
 /// Describes the parts to a backend.
-pub(super) fn limits(parts: &[Part]) -> Vec<Limit<'_>> {
+pub(super) fn limits(parts: &[Part]) -> SmallVec<Limit<'_>, 2> {
     let limits = parts.iter().map(|Part { key, rate, strict, weight, .. }| Limit {
         key,
         tokens: rate.limit,
@@ -63,7 +64,7 @@ impl ClientHandle {
         let name = name.into();
         let key = keys::side_key(&name, self.settings(), "rate")?;
         let part = Part { key, rate: rate.validated()?, strict: false, weight: 1, account: Arc::default() };
-        Ok(RateLimit { client: self.clone(), name, parts: vec![part] })
+        Ok(RateLimit { client: self.clone(), name: name.into(), parts: [part].into() })
     }
 }
 
@@ -93,7 +94,7 @@ impl RateLimit {
         }
         let key = keys::side_key(&self.name, self.client.settings(), "rate:queue")?;
         let part = Part { key, rate: *rate, strict: true, weight: 1, account: Arc::default() };
-        Ok(RateLimit { parts: vec![part], ..self.clone() })
+        Ok(RateLimit { parts: [part].into(), ..self.clone() })
     }
 
     /// Combines two limits, whose tokens are then taken atomically: all or none. Each token of this limit costs `each`
@@ -126,7 +127,7 @@ impl RateLimit {
         let added = other.parts.iter().map(|part| Part { weight: part.weight.saturating_mul(each), ..part.clone() });
         let mut parts: Vec<_> = self.parts.iter().cloned().chain(added).collect();
         parts.iter_mut().for_each(|part| part.rate.batch = None);
-        Ok(RateLimit { parts, ..self.clone() })
+        Ok(RateLimit { parts: parts.into(), ..self.clone() })
     }
 
     /// Returns the limit's name, or the first name of a combined limit.

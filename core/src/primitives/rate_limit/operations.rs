@@ -94,17 +94,17 @@ impl RateLimit {
             if this.parts.iter().any(|part| part.rate.limit == 0) {
                 return Ok(());
             }
-            let (strict, parts): (Vec<_>, _) = this.parts.iter().cloned().partition(|part| part.strict);
-            let buckets = RateLimit { parts, ..this };
+            let (strict, parts): (Vec<_>, Vec<_>) = this.parts.iter().cloned().partition(|part| part.strict);
+            let buckets = RateLimit { parts: parts.into(), ..this };
             buckets.return_tokens(&client, n, |_| Some(Origin::Taken)).await?;
-            for part in &buckets.parts {
+            for part in buckets.parts.iter() {
                 local_state(&client).reservations.advance_all(&part.key, part.refill_time(n));
             }
             buckets.record_refund(&client, n);
             // A strict limit's waiters wait for particular tokens, which need not be these, so they do not advance.
             for part in strict {
                 let tokens = n * part.weight;
-                let window = RateLimit { parts: vec![Part { weight: 1, ..part }], ..buckets.clone() };
+                let window = RateLimit { parts: [Part { weight: 1, ..part }].into(), ..buckets.clone() };
                 window.return_to_window(&client, tokens).await?;
                 window.record_refund(&client, tokens);
             }
@@ -140,7 +140,7 @@ impl RateLimit {
     /// As for [`RateLimit::take`]. Unavailable is also returned if no majority of the servers confirmed it.
     pub async fn reset(&self) -> Result<()> {
         self.run(|this, client| async move {
-            for part in &this.parts {
+            for part in this.parts.iter() {
                 local_state(&client).batches.clear(&part.key);
                 for key in [&part.key, &notes_key(&part.key)] {
                     ballot::delete(&client, key, "reset").await?;
