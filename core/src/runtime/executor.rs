@@ -72,6 +72,11 @@ impl Executor {
         self.is_single_threaded() && (IS_RUNTIME_THREAD.get() || (sys::stack_has_room() && !exiting()))
     }
 
+    /// Returns whether tasks wait for their turn. With several worker threads, none does.
+    pub(crate) fn has_ready_tasks(&self) -> bool {
+        !self.queue.locked().ready.is_empty()
+    }
+
     /// Spawns `work` as a task. Any thread may call this.
     pub(crate) fn spawn<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) -> Task<T> {
         let (runnable, task) = async_task::spawn(work, |runnable| self.schedule(runnable));

@@ -84,23 +84,23 @@ const FAST_PATHS: [FastPath; 10] = [
     },
     FastPath {
         name: "no waiter for any lock",
-        file: "release_all.lua",
-        switch: ["if #queue_keys == lock_count", "if false"],
-        commit: "redis.call('DEL', unpack(held_keys))",
+        file: "release.lua",
+        switch: ["if (delay_ms or '0') == '0' and", "if false and"],
+        commit: "if size == 0 or",
         condition: "true",
     },
     FastPath {
         name: "free permit",
         file: "shared/acquire.lua",
-        switch: ["local mode = label == ''", "local mode = false"],
+        switch: ["local mode = (label or '') == ''", "local mode = false"],
         commit: "if not held or redis.call('PTTL'",
         condition: "true",
     },
     FastPath {
         name: "no waiter for a permit",
         file: "shared/release.lua",
-        switch: ["if delay_ms == 0 and", "if false and"],
-        commit: "return redis.call('ZREM', lock_key, token)",
+        switch: ["local is_one_member =", "local is_one_member = false and"],
+        commit: "if count == 1 then return removed end",
         condition: "true",
     },
     FastPath {
@@ -131,7 +131,7 @@ const SCRIPTS: [(&str, &str, &str); 8] = [
     ("release", "release.lua", LOCK_KEYS),
     ("acquire2", "acquire.lua", "lock2 fence2 label2 queue2 handoff2"),
     ("acquire_all", "acquire_all.lua", "lock fence label lock:queue lock2 fence2 label2 queue2"),
-    ("release_all", "release_all.lua", "lock fence label lock:queue handoff lock2 fence2 label2 queue2 handoff2"),
+    ("release_all", "release.lua", "lock fence label lock:queue handoff lock2 fence2 label2 queue2 handoff2"),
     ("enter", "shared/acquire.lua", LOCK_KEYS),
     ("leave", "shared/release.lua", LOCK_KEYS),
     ("take", "take_tokens_combined.lua", "lock label"),
@@ -163,8 +163,8 @@ const LOCK: Steps = &[
 
 const MULTI_LOCK: Steps = &[
     (10, "acquire_all $ttl _|me $token|$token|$owner $token|$token|$owner2 3600000"),
-    (8, "release_all $window lock: $owner $owner2"),
-    (2, "release_all $window lock: $owner|$token $owner2|$token"),
+    (8, "release_all $owner $owner2 $window lock:"),
+    (2, "release_all $owner|$token $owner2|$token $window lock:"),
     (2, "acquire $token $ttl $fence_ttl _|me 1 0 $window lock: 0 0"),
     (2, "acquire2 $token $ttl $fence_ttl _|me 1 0 $window lock: 0 0"),
     (2, "pass 1|100|1000|6000|40000"),
@@ -366,8 +366,8 @@ impl History {
     }
 }
 
-/// Asserts that the fast paths of `files` are taken, and that exactly the `expected` differences occur.
-fn compare(steps: Steps, modes: &'static str, files: &[&str], expected: &[Difference]) {
+/// Asserts that the fast paths with these `names` are taken, and that exactly the `expected` differences occur.
+fn compare(steps: Steps, modes: &'static str, names: &[&str], expected: &[Difference]) {
     let server = Server::start();
     let connect = || Connection::open(server.address(), None, Some(ms(60_000))).unwrap();
     let (mut listener, mut databases) = (connect(), [connect(), connect()]);
@@ -402,7 +402,7 @@ fn compare(steps: Steps, modes: &'static str, files: &[&str], expected: &[Differ
         Ok(())
     });
 
-    for FastPath { name, .. } in FAST_PATHS.iter().filter(|path| files.contains(&path.file)) {
+    for name in names {
         let count = server.cmd(&["HGET", "taken", name]);
         assert!(count.as_str().is_some_and(|count| count.parse::<u32>().unwrap() >= 50), "{name}: taken {count} times");
     }
@@ -412,26 +412,26 @@ fn compare(steps: Steps, modes: &'static str, files: &[&str], expected: &[Differ
 #[test]
 fn fast_paths_have_the_same_effect_as_the_general_ones() {
     let differences = [BareFence, HandoffRecordStays, ShorterFenceTtl, UnusableFenceLosesItsTtl];
-    compare(LOCK, "", &["acquire.lua", "release.lua"], &differences);
+    compare(LOCK, "", &["free lock", "end of the queue", "no waiter", "handoff"], &differences);
 }
 
 #[test]
 fn a_multi_lock_is_the_same_without_its_fast_paths() {
     let differences = [BareFence, UnusableFenceLosesItsTtl, EarlierFenceHasItsFinalTtl];
-    compare(MULTI_LOCK, "", &["acquire_all.lua", "release_all.lua"], &differences);
+    compare(MULTI_LOCK, "", &["unused locks", "one write of each fence", "no waiter for any lock"], &differences);
 }
 
 #[test]
 fn a_semaphore_is_the_same_without_its_fast_paths() {
-    compare(SHARED_LOCK, "3|3|3|3|2|1.2", &["shared/acquire.lua", "shared/release.lua"], &[UnusableFenceLosesItsTtl]);
+    compare(SHARED_LOCK, "3|3|3|3|2|1.2", &["free permit", "no waiter for a permit"], &[UnusableFenceLosesItsTtl]);
 }
 
 #[test]
 fn a_read_write_lock_is_the_same_without_its_fast_paths() {
-    compare(SHARED_LOCK, "r|w", &["shared/acquire.lua", "shared/release.lua"], &[UnusableFenceLosesItsTtl]);
+    compare(SHARED_LOCK, "r|w", &["free permit", "no waiter for a permit"], &[UnusableFenceLosesItsTtl]);
 }
 
 #[test]
 fn a_strict_limit_is_the_same_if_its_whole_log_is_parsed() {
-    compare(STRICT_LIMIT, "", &["take_tokens_combined.lua"], &[]);
+    compare(STRICT_LIMIT, "", &["older groups stay text"], &[]);
 }

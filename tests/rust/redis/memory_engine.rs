@@ -77,7 +77,7 @@ const LOCKS: &[&str] = &[
 
 const BESIDE_A_LOCK: &[&str] = &[
     "acquire_all 8 lock fence label queue x y z w $ms _|me $token $token 3600000",
-    "release_all 10 lock fence label queue handoff x y z w handoff 1000 p: $token $token",
+    "release 10 lock fence label queue handoff x y z w handoff $token $token 1000 p:",
     "count_attempt 2 lock z $token $fence 1|2 $ms $ms 0|0|1 0|1 0|0|1",
     "record_lock_delay 2 lock w $token $ms $ms",
     "read_job 3 x z y",

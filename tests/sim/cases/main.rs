@@ -42,4 +42,5 @@ mod support;
 mod timeouts;
 mod traffic;
 mod transactions;
+mod turns;
 mod waiting;

@@ -12,6 +12,7 @@ mod database;
 mod faults;
 mod followers;
 mod history;
+mod lists;
 mod machine;
 mod maintenance;
 mod malformed;

@@ -3,6 +3,7 @@
 use crate::clock::{Clock, MS, SECOND, Us, now};
 use crate::followers::Followers;
 use crate::history::{Event, Lock, ScriptRun, Token, name_of};
+use crate::lists;
 use crate::plan::{Plan, Servers, seeded_rng};
 use crate::world::{World, after};
 use quorlock::memory_parts::{Bytes, Content, Engine, Entry, Keyspace, Reply, by_score};
@@ -278,23 +279,31 @@ impl World {
         self.has_replicas() && self.nodes[self.connections[id].node].replicated >= Some(self.connections[id].wrote)
     }
 
-    /// Returns the file name, without directory and extension, of the core's script that this command runs.
-    fn script_name(&mut self, command: &[Bytes]) -> Option<&'static str> {
+    /// Returns the file of the core's script that this command runs.
+    fn script_file(&mut self, command: &[Bytes]) -> Option<&'static str> {
         let hash = match &command[0][..] {
             b"EVAL" => self.lua.load(&command[1]).ok()?,
             b"EVALSHA" => command[1].clone(),
             _ => return None,
         };
-        Some(quorlock::sim::file_of(&hash)?.trim_start_matches("shared/").trim_end_matches(".lua"))
+        quorlock::sim::file_of(&hash)
     }
 
-    fn script(&mut self, id: usize, command: &[Bytes]) -> Reply {
+    /// The same without directory and extension.
+    fn script_name(&mut self, command: &[Bytes]) -> Option<&'static str> {
+        Some(self.script_file(command)?.trim_start_matches("shared/").trim_end_matches(".lua"))
+    }
+
+    /// Runs a script, and records what it does.
+    pub fn script(&mut self, id: usize, command: &[Bytes]) -> Reply {
+        if let Some(calls) = lists::calls_of(self.script_file(command).expect("ours"), command) {
+            return self.run_list(id, command, &calls);
+        }
         let (node, process, (keys, args)) =
             (self.connections[id].node, self.connections[id].process, script_arguments(command));
         let script = self.script_name(command).expect("ours");
         let locks: Vec<_> = match script {
             "acquire_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
-            "release_all" => keys.iter().step_by(5).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
             "take_tokens" | "take_tokens_combined" | "touch" | "record_grace" | "inspect" | "holders" => vec![],
             "read_record" | "store_record" => vec![],
@@ -316,7 +325,7 @@ impl World {
             Reply::Error(_) if !std::mem::replace(&mut self.connections[id].got_readonly, true) => self.disrupt(0),
             _ => {}
         }
-        for (index, ((key, token), before)) in locks.into_iter().zip(before).enumerate() {
+        for ((key, token), before) in locks.into_iter().zip(before) {
             let Keyspace { published, subscriptions, .. } = &self.nodes[node].engine.keyspace;
             let subscribed = subscriptions.iter().any(|(_, by)| *by == id as u64);
             let notified: Vec<_> = published
@@ -325,13 +334,6 @@ impl World {
                 .map(<[u8]>::to_vec)
                 .collect();
             let (notified, token) = (notified.iter().map(|token| self.token(token)).collect(), self.token(token));
-            let (script, reply) = match (script, &reply) {
-                // The checker treats it as one release for each lock.
-                ("release_all", Reply::List(words)) => {
-                    ("release", Reply::Int((!words[1..].contains(&Reply::Int(index as i64))).into()))
-                }
-                _ => (script, reply.clone()),
-            };
             let (name, after, deposed) = (name_of(key), self.lock(node, key), !self.is_primary(node));
             let run = ScriptRun {
                 node,
@@ -340,7 +342,7 @@ impl World {
                 script,
                 name,
                 token,
-                reply,
+                reply: reply.clone(),
                 before,
                 after,
                 notified,

@@ -1,5 +1,6 @@
 //! Converts the replies and messages of the scripts to their typed form. The comment at the top of each script describes its reply.
 
+use super::list_reply;
 use super::reply::Reply;
 use super::reply_shape::MIN_FENCE;
 use crate::backend::binary_key;
@@ -26,7 +27,17 @@ pub(super) fn released(reply: Reply) -> Decoded<bool> {
 
 /// As in [`released`], no lock counts as missing if the call was resent.
 pub(super) fn not_released(reply: Reply) -> Decoded<Vec<usize>> {
-    Ok((1..).map_while(|at| reply.unsigned(at)).map(|index| index as usize).filter(|_| !reply.resent).collect())
+    let is_list = matches!(reply.value, Value::Array(_));
+    let replies = list_reply::split(if is_list { reply.value } else { Value::Array(vec![reply.value]) });
+    let mut missing = Vec::new();
+    for (index, value) in replies.enumerate() {
+        let value =
+            value.ok_or_else(|| BackendError::outcome_unknown("the server has released only some of the locks"))?;
+        if value != Value::Int(1) && !reply.resent {
+            missing.push(index);
+        }
+    }
+    Ok(missing)
 }
 
 pub(super) fn rewritten(reply: Reply) -> Decoded<Rewritten> {
@@ -131,8 +142,8 @@ pub(super) fn record(reply: Reply) -> Decoded<RecordReply> {
     Ok(RecordReply { time_us: count(&reply)?, value: reply.text(1) })
 }
 
-pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {
-    if let Value::BulkString(bytes) = value { Some(bytes.clone()) } else { None }
+pub(super) fn bytes(value: Value) -> Option<Vec<u8>> {
+    if let Value::BulkString(bytes) = value { Some(bytes) } else { None }
 }
 
 pub(super) fn job_state(reply: &Reply) -> Option<JobState> {
@@ -145,7 +156,7 @@ pub(super) fn job_state(reply: &Reply) -> Option<JobState> {
     };
     let (attempts, attempts_fence) = pair(2).unwrap_or_default();
     Some(JobState {
-        result: bytes(items.first()?).unwrap_or_default(),
+        result: bytes(items.first()?.clone()).unwrap_or_default(),
         result_left: left(1)?,
         attempts,
         attempts_fence,

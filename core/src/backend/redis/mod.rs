@@ -16,6 +16,8 @@ mod gate;
 mod info;
 mod layout;
 mod link;
+mod list;
+mod list_reply;
 #[cfg(feature = "memory")]
 pub(crate) mod memory;
 mod memory_use;

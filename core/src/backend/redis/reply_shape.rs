@@ -1,6 +1,7 @@
 //! The shape that the reply to a call must have. A reply of another shape may belong to another request, and then so may every later
 //! reply on that connection.
 
+use super::list_reply;
 use redis::Value;
 
 /// A fence is a time in µs since 1970, so it is at least this. A result code or a count of keys is less.
@@ -18,6 +19,8 @@ pub(crate) enum Shape {
     ScriptResult,
     /// A string or nil.
     OptionalString,
+    /// The replies to a [list](super::list) of this many calls.
+    List(usize),
     /// Anything but a push.
     Any,
 }
@@ -39,6 +42,7 @@ impl Shape {
             (Shape::CodeAndValues | Shape::FenceOrValues, Value::Array(values)) => {
                 matches!(values.first(), Some(Value::Int(_)))
             }
+            (Shape::List(count), Value::Array(values)) => list_reply::count(values) == Some(count),
             (Shape::OptionalString, Value::Nil | Value::Okay | Value::SimpleString(_) | Value::BulkString(_)) => true,
             _ => false,
         }

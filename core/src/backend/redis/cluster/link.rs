@@ -51,7 +51,7 @@ impl Link for Cluster {
         inner.traffic.calls.add(1);
         let node = inner.owner(call.first_key());
         Box::pin(async move {
-            let mut result = node.server.call(&call).await;
+            let mut result = node.server.call_in_turn(&call).await;
             if let Err(error) = result {
                 // Boxed, because few calls need it.
                 result = Box::pin(inner.retry(&call, node, error)).await;

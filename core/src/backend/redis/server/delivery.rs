@@ -69,6 +69,7 @@ impl ServerState {
     }
 
     async fn send_without_timeout(&self, session: &mut Session, command: &redis::Cmd, shape: Shape) -> Outcome {
+        self.end_turn();
         let reply = session.connection.send_packed_command(command).await;
         let outcome = self.check_reply(session, shape, reply);
         if !matches!(outcome, Outcome::Disconnected) {

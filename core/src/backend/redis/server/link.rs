@@ -36,10 +36,10 @@ pub(crate) struct Server(Arc<ServerState>);
 
 impl Server {
     pub(crate) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> Server {
-        Server(Arc::new_cyclic(|inner: &Weak<ServerState>| {
-            let inner = inner.clone();
+        Server(Arc::new_cyclic(|this: &Weak<ServerState>| {
+            let inner = this.clone();
             connector.on_flush = Arc::new(move || inner.upgrade().iter().for_each(|inner| inner.on_flush()));
-            ServerState::new(connector, setup, guard)
+            ServerState::new(this.clone(), connector, setup, guard)
         }))
     }
 
@@ -55,6 +55,11 @@ impl Server {
     /// Runs a call within its timeout. Unlike [`Link::run`], it does not count in the statistics.
     pub(crate) async fn call(&self, call: &Call) -> Result<Reply, BackendError> {
         self.0.start().run(call).await
+    }
+
+    /// The same for a call that may share its request with the others of this turn.
+    pub(crate) fn call_in_turn(&self, call: &Arc<Call>) -> impl Future<Output = Result<Reply, BackendError>> {
+        self.0.start().run_in_turn(call)
     }
 
     /// Follows an ASK redirect: sends the call, preceded by ASKING.
@@ -108,7 +113,9 @@ impl Link for Server {
     fn run(&self, call: Arc<Call>) -> Response<Reply> {
         let inner = self.0.start().clone();
         inner.supervisor.traffic.calls.add(1);
-        Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.supervisor.traffic.failures.add(1)) })
+        Box::pin(
+            async move { inner.run_in_turn(&call).await.inspect_err(|_| inner.supervisor.traffic.failures.add(1)) },
+        )
     }
 
     fn run_in_background(&self, call: Arc<Call>, retry_for: Duration) {

@@ -7,6 +7,7 @@
 //! - A server that leaves two calls in a row unanswered is skipped until it answers a health check.
 //! - Lock scripts are idempotent for a token, so a call whose connection breaks is resent on the next one, within its timeout. A call
 //!   that is not idempotent is never sent twice.
+//! - Like calls of one turn share a request.
 //! - A release is delivered even if nobody waits for it.
 //! - A connection is replaced when its address has moved to another primary.
 
@@ -25,5 +26,7 @@ mod requests;
 mod retention;
 mod sending;
 mod state;
+mod turn;
+mod turn_queue;
 
 pub(super) use link::Server;

@@ -3,9 +3,10 @@
 //! After any wait, and before a resend, the steps begin again, because the connection or the gate may have changed.
 
 use super::state::{ServerState, Session};
+use super::turn_queue::Progress;
 use crate::backend::redis::errors::{Outcome, connection_lost};
 use crate::backend::redis::gate::{Gate, GateDecision, GateRequest};
-use crate::backend::redis::layout::Layout;
+use crate::backend::redis::{layout::Layout, replication::Replication};
 use crate::backend::redis::{priority::Priority, reply::Reply, reply_shape::Shape, script::Call, sentinel};
 use crate::backend::supervisor::admission::Permit;
 use crate::error::backend::{BackendError, Reason};
@@ -13,7 +14,7 @@ use crate::net::adaptive_timeout::REQUEST_ROUND_TRIPS;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::timeout::transfer_time;
 use redis::{Cmd, Pipeline, RedisResult, Value};
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,14 +22,14 @@ const NO_SCRIPTING: &str = "the server does not run Lua scripts";
 
 /// Why a call goes to this server.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Routing {
+pub(super) enum Routing {
     Owner,
     /// A cluster node has redirected it with ASK, so it must follow an ASKING.
     Asking,
 }
 
 /// One call on its way to one server.
-struct Sending<'a> {
+pub(super) struct Sending<'a> {
     server: &'a ServerState,
     call: &'a Call,
     routing: Routing,
@@ -43,6 +44,8 @@ struct Sending<'a> {
     with_source: Option<Cmd>,
     /// A copy was sent on a connection that broke, and may have run.
     was_sent: bool,
+    /// A copy has failed in a list, possibly after a part of its work.
+    has_failed: bool,
     /// A call that cannot be resent needs a connection that is known to be alive, so a stale one is checked with PING first.
     needs_live_connection: bool,
     first_asked_gate: Option<Instant>,
@@ -62,28 +65,29 @@ impl ServerState {
 
     async fn run_routed(&self, call: &Call, routing: Routing) -> Result<Reply, BackendError> {
         self.await_credentials().await;
-        let mut sending = Sending::new(self, call, routing, self.admit(call).await);
-        let result = sending.send().await;
-        let was_sent = sending.was_sent;
-        drop(sending);
-        let (reply, session) =
-            result.map_err(|error| BackendError { maybe_applied: error.maybe_applied || was_sent, ..error })?;
-        confirm(&session, call, reply).await
+        Sending::new(self, call, routing, self.admit(call).await, Progress::default()).run().await
     }
 
-    /// Waits for the call's turn, unless it is about to fail anyway.
-    async fn admit(&self, call: &Call) -> Option<Permit> {
+    /// Waits for the call's permit, unless it is about to fail anyway.
+    pub(super) async fn admit(&self, call: &Call) -> Option<Permit> {
         if self.is_reachable() { Some(self.waiting_calls.admit(&self.supervisor.admission, call).await) } else { None }
     }
 }
 
 impl<'a> Sending<'a> {
-    fn new(server: &'a ServerState, call: &'a Call, routing: Routing, permit: Option<Permit>) -> Sending<'a> {
-        let (started, timeouts) = (Instant::now(), &server.timeouts);
+    pub(super) fn new(
+        server: &'a ServerState,
+        call: &'a Call,
+        routing: Routing,
+        permit: Option<Permit>,
+        progress: Progress,
+    ) -> Sending<'a> {
+        let (started, timeouts) = (progress.started.unwrap_or_else(Instant::now), &server.timeouts);
         let timeout = timeouts.for_request(call.new_lease_ttl, call.background);
         let allowance =
             transfer_time(call.payload_size()) + timeouts.in_flight_allowance(server.supervisor.admission.in_flight());
-        let needs_source = routing == Routing::Asking || server.lacks_evalsha.load(Ordering::Relaxed);
+        let needs_source =
+            progress.needs_source || routing == Routing::Asking || server.lacks_evalsha.load(Ordering::Relaxed);
         Sending {
             server,
             call,
@@ -94,16 +98,41 @@ impl<'a> Sending<'a> {
             timeout,
             allowance,
             with_source: needs_source.then(|| call.with_source()),
-            was_sent: false,
+            was_sent: progress.was_sent,
+            has_failed: progress.has_failed,
             needs_live_connection: call.at_most_once,
             first_asked_gate: None,
             held_back: Duration::ZERO,
         }
     }
 
+    pub(super) fn progress(&self) -> Progress {
+        let Sending { started, was_sent, has_failed, .. } = *self;
+        Progress { started: Some(started), was_sent, has_failed, needs_source: self.with_source.is_some() }
+    }
+
+    /// Returns the primary's reply once the replicas have what the call has written.
+    pub(super) async fn run(mut self) -> Result<Reply, BackendError> {
+        let result = self.send().await;
+        self.permit = None;
+        let (reply, session) =
+            result.map_err(|error| BackendError { maybe_applied: error.maybe_applied || self.was_sent, ..error })?;
+        confirm(session.health.replication.as_ref(), self.call, reply).await
+    }
+
+    /// Like [`Sending::send`], but returns `None` where that would wait or send the call again.
+    pub(super) async fn try_once(&mut self) -> Result<Option<(Reply, Session)>, BackendError> {
+        let Some(Ok(mut session)) = self.server.ready() else { return Ok(None) };
+        let request = self.gate_request(&session);
+        if self.held_at_gate(&request).is_some() || self.prepare_replicas(&session) || self.must_check(&session) {
+            return Ok(None);
+        }
+        Ok(self.attempt(&mut session, request).await?.map(|reply| (reply, session)))
+    }
+
     /// Returns the primary's reply, and the connection on which it came. The rare steps are boxed, to keep this future small.
     async fn send(&mut self) -> Result<(Reply, Session), BackendError> {
-        let (server, call) = (self.server, self.call);
+        let server = self.server;
         loop {
             let mut session = match server.ready() {
                 Some(ready) => ready?,
@@ -114,34 +143,56 @@ impl<'a> Sending<'a> {
                 self.deadline = self.deadline.max(Instant::now() + least);
             }
             let request = self.gate_request(&session);
-            if let Some(request) = &request
-                && server.guard.ask(request, &server.route) != GateDecision::Grant
-            {
+            if let Some(request) = self.held_at_gate(&request) {
                 Box::pin(self.wait_at_gate(&session, request)).await?;
                 continue;
             }
             if self.prepare_replicas(&session) {
                 Box::pin(self.wait_for_replicas(&session)).await?;
             }
-            if self.needs_live_connection && session.is_stale(&server.timeouts) {
+            if self.must_check(&session) {
                 Box::pin(self.check_connection(&mut session)).await?;
                 continue;
             }
-            let outcome = self.exchange(&mut session).await?;
-            let Outcome::Value(value) = outcome else {
-                Box::pin(self.prepare_resend(&mut session, outcome)).await?;
-                continue;
-            };
-            session.note_reply();
-            if server.timeouts.is_distant() {
-                server.timeouts.record_reply(self.started.elapsed());
+            server.end_turn();
+            if let Some(reply) = self.attempt(&mut session, request).await? {
+                return Ok((reply, session));
             }
-            let reply = Reply { value, resent: self.was_sent, held_back: self.held_back };
-            if let Some(request) = request.filter(|_| call.new_lease_ttl.is_some() && reply.is_success()) {
-                self.hold_grant(&session, &request).await;
-            }
-            return Ok((reply, session));
         }
+    }
+
+    /// Sends the call once. Returns `None` if it must be sent again.
+    async fn attempt(
+        &mut self,
+        session: &mut Session,
+        request: Option<GateRequest>,
+    ) -> Result<Option<Reply>, BackendError> {
+        let (server, call) = (self.server, self.call);
+        let outcome = self.exchange(session).await?;
+        let Outcome::Value(value) = outcome else {
+            Box::pin(self.prepare_resend(session, outcome)).await?;
+            return Ok(None);
+        };
+        session.note_reply();
+        if server.timeouts.is_distant() {
+            server.timeouts.record_reply(self.started.elapsed());
+        }
+        let reply = Reply { value, resent: self.was_sent || self.has_failed, held_back: self.held_back };
+        if let Some(request) =
+            request.filter(|_| call.new_lease_ttl.is_some() && (call.count > 1 || reply.is_success()))
+        {
+            self.hold_grant(session, &request).await;
+        }
+        Ok(Some(reply))
+    }
+
+    /// Returns `request` unless the gate grants it.
+    fn held_at_gate<'r>(&self, request: &'r Option<GateRequest>) -> Option<&'r GateRequest> {
+        request.as_ref().filter(|request| self.server.guard.ask(request, &self.server.route) != GateDecision::Grant)
+    }
+
+    fn must_check(&self, session: &Session) -> bool {
+        self.needs_live_connection && session.is_stale(&self.server.timeouts)
     }
 
     async fn wait_for_connection(&mut self) -> Result<Session, BackendError> {
@@ -357,9 +408,12 @@ impl<'a> Sending<'a> {
 }
 
 /// Returns the primary's reply once the replicas have what `call` has written.
-async fn confirm(session: &Session, call: &Call, reply: Reply) -> Result<Reply, BackendError> {
-    let replication = session.health.replication.as_ref().filter(|_| call.needs_replicas);
-    let Some(replication) = replication else { return Ok(reply) };
+pub(super) async fn confirm(
+    replication: Option<&Arc<Replication>>,
+    call: &Call,
+    reply: Reply,
+) -> Result<Reply, BackendError> {
+    let Some(replication) = replication.filter(|_| call.needs_replicas) else { return Ok(reply) };
     if !reply.is_success() {
         replication.expect_wait();
         return Ok(reply);

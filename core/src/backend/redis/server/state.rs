@@ -1,5 +1,6 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
+use super::turn_queue::TurnQueue;
 use super::{demotion::Demotion, ordering::MAX_IN_FLIGHT, ordering::WaitingCalls};
 use crate::backend::interface::Observer;
 use crate::backend::redis::connection::primary::ServerId;
@@ -28,7 +29,7 @@ use crate::runtime::{Process, events};
 use redis::aio::MultiplexedConnection;
 use redis::{RedisResult, Value};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -38,6 +39,7 @@ const UNRESPONSIVE_AFTER: u32 = 2;
 const BACKOFF: Backoff = Backoff::from_millis(10, 100);
 
 pub(super) struct ServerState {
+    pub this: Weak<ServerState>,
     pub supervisor: Supervisor<Session>,
     /// The client's notification channel.
     pub channel: String,
@@ -58,6 +60,7 @@ pub(super) struct ServerState {
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
     pub waiting_calls: WaitingCalls,
+    pub turn: Mutex<TurnQueue>,
     /// With the time when it was read. It stays locked during a reading, so that concurrent calls share that.
     pub latest_memory_use: tokio::sync::Mutex<Option<(Instant, MemoryUse)>>,
     pub subscriptions: Arc<Subscriptions>,
@@ -151,11 +154,17 @@ impl Session {
 }
 
 impl ServerState {
-    pub(super) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> ServerState {
+    pub(super) fn new(
+        this: Weak<ServerState>,
+        mut connector: Connector,
+        setup: &Setup,
+        guard: RestartGuard,
+    ) -> ServerState {
         let demotion = Arc::new(Demotion::new(&setup.settings.prefix));
         connector.on_message = demotion.intercept(connector.on_message);
         let pool = Arc::new(Pool::for_transactions(demotion.noticed.clone(), &connector));
         ServerState {
+            this,
             supervisor: Supervisor::new(&connector, Admission::new(MAX_IN_FLIGHT), BACKOFF),
             channel: setup.channel.clone(),
             process: connector.process,
@@ -171,6 +180,7 @@ impl ServerState {
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
             waiting_calls: WaitingCalls::default(),
+            turn: Mutex::default(),
             latest_memory_use: Default::default(),
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),

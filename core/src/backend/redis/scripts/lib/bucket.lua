@@ -83,7 +83,10 @@ local function bucket_load(key, metadata_key, limit, period, limit_id, burst)
   if #state > 35 then
     bucket.creator_id = string.sub(state, 36)
     local metadata = redis.pcall('GET', metadata_key)
-    local timestamp, config, extra = string.match(type(metadata) == 'string' and metadata or '', '^(%d+) (%d+ %d+ %d+)(.*)$')
+    -- Metadata that only names this limit changes nothing.
+    local has_news = type(metadata) == 'string' and metadata ~= written .. ' ' .. bucket.config
+    local timestamp, config, extra
+    if has_news then timestamp, config, extra = string.match(metadata, '^(%d+) (%d+ %d+ %d+)(.*)$') end
     if timestamp == written then
       own_full_at = read_other_periods(bucket, period, config, extra, full_at)
       debt = apply_metadata(bucket, config, extra, now - written, debt)
@@ -99,6 +102,11 @@ local function bucket_load(key, metadata_key, limit, period, limit_id, burst)
   return bucket
 end
 
+-- Whether storing and loading the bucket would change nothing in it.
+local function bucket_is_plain(bucket)
+  return bucket.hidden == 0 and bucket.floor == 0 and bucket.cancelled == 0 and not (bucket.gaps[1] or bucket.others or bucket.dirty)
+end
+
 -- Stores the bucket. Returns an error if that fails.
 local function bucket_store(bucket)
   local debt, reply = math.max(bucket.used, bucket.floor)
@@ -109,15 +117,16 @@ local function bucket_store(bucket)
   else
     local state = string.format('%.2f', now_us() + debt) .. clock_string .. bucket.creator_id
     local ttl_ms = format_int(math.ceil(lifetime / 1000))
-    local metadata = {clock_string, bucket.config}
+    local metadata = clock_string .. ' ' .. bucket.config
     if bucket.hidden > 0 or bucket.floor > 0 or bucket.cancelled > 0 or others ~= '' then
-      metadata[3] = string.format('%.2f %.2f %.0f', bucket.hidden, bucket.floor, bucket.cancelled)
+      local parts = {metadata, string.format('%.2f %.2f %.0f', bucket.hidden, bucket.floor, bucket.cancelled)}
       for i = 1, math.min(#bucket.gaps, MAX_GAPS) do
-        metadata[i + 3] = string.format('%s %.2f %.2f', bucket.gaps[i].limit_id, bucket.gaps[i].from, bucket.gaps[i].to)
+        parts[i + 2] = string.format('%s %.2f %.2f', bucket.gaps[i].limit_id, bucket.gaps[i].from, bucket.gaps[i].to)
       end
+      metadata = table.concat(parts, ' ') .. others
     end
     reply = redis.pcall('SET', bucket.key, state, 'PX', ttl_ms)
-    if not reply.err then redis.pcall('SET', bucket.metadata_key, table.concat(metadata, ' ') .. others, 'PX', ttl_ms) end
+    if not reply.err then redis.pcall('SET', bucket.metadata_key, metadata, 'PX', ttl_ms) end
   end
   return type(reply) == 'table' and reply.err and reply
 end

@@ -105,6 +105,11 @@ end
 -- The time until all tokens are available again.
 local function window_full_in(window) return window.groups[1] and window.groups[#window.groups].expiry or 0 end
 
+-- Whether storing and loading the log would change nothing in it.
+local function window_is_plain(window)
+  return window.last == 0 and window.offset == 0 and window.cancelled == 0 and not (window.past[1] or window.dirty or window.is_full)
+end
+
 -- Stores the log. Returns an error if that fails.
 local function window_store(window)
   local now, latest, reply = now_us(), window.groups[#window.groups] or window.past[#window.past]
