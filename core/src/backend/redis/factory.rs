@@ -4,8 +4,10 @@ use super::cluster::Cluster;
 use super::connection::Connector;
 use super::link::Link;
 use super::restart_guard::{Members, RestartGuard};
+use super::script::{EVAL, FENCED_UPDATE};
 use super::sender::Redis;
 use super::server::Server;
+use super::user_scripts::UserScripts;
 use super::{decode, demand};
 use crate::backend::capability::{Capability, Kind};
 use crate::backend::interface::Backend;
@@ -50,7 +52,18 @@ fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
             };
             let (recent_releases, repeating) = (Mutex::new(RecentReleases::new(count)), Mutex::default());
             let rollbacks = Mutex::new(RecentReleases::for_rollbacks(count));
-            Redis { link, setup: setup.clone(), in_quorum, process, recent_releases, rollbacks, repeating }
+            let (scripts, fenced_scripts) = (UserScripts::new(&EVAL), UserScripts::new(&FENCED_UPDATE));
+            Redis {
+                link,
+                setup: setup.clone(),
+                in_quorum,
+                process,
+                recent_releases,
+                rollbacks,
+                repeating,
+                scripts,
+                fenced_scripts,
+            }
         }) as Arc<dyn Backend>
     };
     endpoints.into_iter().enumerate().map(create).collect()

@@ -35,5 +35,6 @@ mod sender;
 mod sentinel;
 mod server;
 mod suitability;
+mod user_scripts;
 
 pub(super) use factory::KIND;

@@ -3,6 +3,7 @@
 use super::link::Link;
 use super::reply::Reply;
 use super::script::Call;
+use super::user_scripts::UserScripts;
 use crate::backend::reply::Response;
 use crate::backend::setup::Setup;
 use crate::backend::supervisor::recent_releases::RecentReleases;
@@ -22,6 +23,8 @@ pub(super) struct Redis {
     pub rollbacks: Mutex<RecentReleases>,
     /// The task that repeats the recent releases after a restart or a failover.
     pub repeating: Mutex<Option<Task<()>>>,
+    pub scripts: UserScripts,
+    pub fenced_scripts: UserScripts,
 }
 
 impl Redis {
