@@ -175,13 +175,17 @@ def links(_: str) -> None:
 
 SEARCH_TERMS = {
     "backends.md": ["high availability"],
+    "cache-stampede.md": ["cache stampede"],
     "concepts.md": ["thread-safe"],
     "connecting.md": ["authentication", "credentials", "reconnect"],
     "deployment.md": ["graceful shutdown"],
+    "get-or-run.md": ["single-flight"],
+    "idempotency-keys.md": ["idempotency key", "webhook"],
     "leader-election.md": ["leader election"],
     "locks.md": ["watchdog", "auto-renewal", "reentrant", "fair", "FIFO", "mutex", "non-blocking"],
     "migration.md": ["Redisson"],
     "node.md": ["TypeScript"],
+    "oauth-token-refresh.md": ["OAuth"],
     "operations.md": ["health check"],
     "options.md": ["timeout"],
     "python.md": ["context manager"],
