@@ -88,7 +88,7 @@ impl<T> Completions<T> {
 
     /// Reads the servers' replies on the thread of `event_loop`, and removes all items. The calls that complete meanwhile cause no
     /// wake-up. In a forked child, this returns nothing.
-    pub fn poll(&self, event_loop: &EventLoop) -> impl Iterator<Item = T> + use<T> {
+    pub fn poll(&self, event_loop: &EventLoop) -> impl ExactSizeIterator<Item = T> + use<T> {
         self.drain_after(|| event_loop.hear()).into_values()
     }
 
