@@ -10,10 +10,12 @@ const { hasRun } = require('./unfinished.js')
 class Atomic {
   #client // so that it is not collected while its atomic updates are in use
   #native
+  #number // the native client's
 
-  constructor(client, native) {
+  constructor(client, native, number) {
     this.#client = client
     this.#native = native
+    this.#number = number
   }
 
   async compareAndSet(key, expected, value, options) {
@@ -101,7 +103,7 @@ class Atomic {
     checkStrings('keys', keys)
     check('script', script, is.string)
     const given = words('args', args)
-    return await run(this, (number) => this.#native.eval(number, keys, script, given))
+    return await run(this, (number) => native.evalScript(this.#number, number, keys, script, given.length > 0 ? given : undefined))
   }
 
   async fencedGet(key, fence) {
@@ -171,7 +173,7 @@ function beginning({ start, ttl }) {
 function words(parameter, given) {
   check(parameter, given, is.array)
   return given.map((word, i) => {
-    check(`${parameter}[${i}]`, word, is.word)
+    if (is.word(word) !== true) check(`${parameter}[${i}]`, word, is.word)
     return typeof word === 'number' || typeof word === 'bigint' ? String(word) : word
   })
 }

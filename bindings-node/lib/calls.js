@@ -4,21 +4,34 @@
 const { setInterval } = require('node:timers')
 const native = require('./native.js')
 const { AbortError, QuorlockError } = require('./error.js')
-const { isDraining, isUnder } = require('./nesting.js')
+const { bodiesAround, isDraining, isUnder } = require('./nesting.js')
+const open = require('./open_calls.js')
+const { Parked, unparked } = require('./parked.js')
 const { lookForSubscribers } = require('./process.js')
 
-const open = new Map() // the number of each call that is under way, and who waits for it
-let last = 0
+const { Failure: FAILURE, ParkedLease: PARKED_LEASE, Decision: DECISION } = native.Form
 
-function settle(number, failure, value) {
-  const call = open.get(number)
-  if (call === undefined) {
-    // Its caller left while the result was on its way. A lease that nobody receives is released.
-    if (value instanceof native.Lease) value.release(0)
-    return
+// Receives the results of several calls, in the forms of ../src/results.rs. Returns how many calls were under way.
+function settle(...results) {
+  const underWay = awaited
+  for (let at = 0; at < results.length; ) {
+    const form = results[at++]
+    let value = results[at++]
+    if (form === PARKED_LEASE) value = new Parked(value, results[at++], results[at++])
+    if (form === DECISION) {
+      value = { allowed: value === 1, remaining: results[at++], retryAfter: results[at++], fullAfter: results[at++], limit: results[at++] }
+    }
+    const call = open.remove(results[at++])
+    if (call === undefined) {
+      // Its caller left while the result was on its way. A lease that nobody receives is released.
+      if (value instanceof Parked || value instanceof native.Lease) value.release(0)
+    } else if (form === FAILURE) {
+      call.settle(value)
+    } else {
+      call.settle(undefined, value)
+    }
   }
-  open.delete(number)
-  call.settle(failure, value)
+  return underWay
 }
 
 const port = native.openPort(settle)
@@ -49,20 +62,55 @@ function offAbort(signal, end) {
 }
 
 class Call {
-  constructor(owner, resolve, reject, signal) {
-    this.owner = owner // so that it is not collected in the middle of the call
-    this.resolve = resolve
-    this.reject = reject
-    this.signal = signal
-    this.onAbort = undefined
+  number = 0
+  #owner // so that it is not collected in the middle of the call
+  #begin
+  #signal
+  #resolve
+  #onAbort
+  // Only a drain makes a call show that it is a holder's, so an acquire that began before it must ask again, from these bodies.
+  #unidentifiedBodies
+
+  constructor(owner, begin, signal, resolve) {
+    this.#owner = owner
+    this.#begin = begin
+    this.#signal = signal
+    this.#resolve = resolve
+  }
+
+  start(bodies, acquires) {
+    if (acquires && !isDraining()) this.#unidentifiedBodies = bodies
     if (awaited++ === 0) awake.ref()
+    const number = open.add(this)
+    try {
+      const attempt = start(this.#begin, number, bodies)
+      if (this.#signal !== undefined) this.#endOnAbort(attempt)
+    } catch (failure) {
+      open.remove(number).settle(failure)
+    }
+  }
+
+  #endOnAbort(attempt) {
+    this.#onAbort = () => {
+      attempt.cancel()
+      open.remove(this.number).settle({ code: 'ABORT_ERR' })
+    }
+    onAbort(this.#signal, this.#onAbort)
   }
 
   settle(failure, value) {
     if (--awaited === 0) awake.unref()
-    if (this.onAbort !== undefined) offAbort(this.signal, this.onAbort)
-    if (failure === null || failure === undefined) this.resolve(value)
-    else this.reject(failure)
+    if (this.#onAbort !== undefined) offAbort(this.#signal, this.#onAbort)
+    this.#resolve(failure === undefined ? value : this.#fail(failure))
+  }
+
+  async #fail(failure) {
+    // After two steps the caller's promise waits for this one, so that the error's stack shows who called.
+    await undefined
+    await undefined
+    const bodies = this.#unidentifiedBodies
+    if (failure.code === 'QUORLOCK_CLOSED' && isDraining() && isUnder(bodies)) return await run(this.#owner, this.#begin, this.#signal, false, bodies)
+    throw failure.code === 'ABORT_ERR' ? new AbortError(this.#signal) : QuorlockError.from(failure)
   }
 }
 
@@ -70,10 +118,10 @@ class Call {
 const hasLibuv = !['bun', 'deno', 'electron'].some((host) => host in process.versions)
 
 // Starts a native call, as one of a holder where that matters.
-function start(begin, number) {
+function start(begin, number, bodies) {
   if (number === 1 && hasLibuv) native.hearAnswers(port, settle)
   lookForSubscribers()
-  if (!isDraining() || !isUnder()) return begin(number)
+  if (!isDraining() || !isUnder(bodies)) return begin(number)
   native.asHolder(true)
   try {
     return begin(number)
@@ -83,29 +131,9 @@ function start(begin, number) {
 }
 
 // Calls `begin(number)`, which starts a native call, and waits for its result. An aborted `signal` ends the attempt.
-async function run(owner, begin, signal, acquires = false) {
-  if (signal?.aborted) throw new AbortError(signal)
-  const isIdentified = isDraining()
-  try {
-    return await new Promise((resolve, reject) => {
-      const number = ++last
-      const attempt = start(begin, number)
-      const call = new Call(owner, resolve, reject, signal)
-      open.set(number, call)
-      if (signal === undefined) return
-      call.onAbort = () => {
-        attempt.cancel()
-        open.delete(number)
-        call.settle({ code: 'ABORT_ERR' })
-      }
-      onAbort(signal, call.onAbort)
-    })
-  } catch (failure) {
-    // Only a drain makes a call show that it is a holder's, so one that began before it must ask again.
-    if (acquires && !isIdentified && isDraining() && failure.code === 'QUORLOCK_CLOSED' && isUnder()) return await run(owner, begin, signal)
-    // Made here and not where the failure arrived, so that its stack shows who called.
-    throw failure.code === 'ABORT_ERR' ? new AbortError(signal) : QuorlockError.from(failure)
-  }
+function run(owner, begin, signal, acquires = false, bodies = acquires || isDraining() ? bodiesAround() : undefined) {
+  if (signal?.aborted) return Promise.reject(new AbortError(signal))
+  return new Promise((resolve) => new Call(owner, begin, signal, resolve).start(bodies, acquires))
 }
 
 // Where telemetry comes in: `around(name, begin)` gives the promise that `begin()` does.
@@ -114,7 +142,8 @@ const observer = { around: undefined, ending: undefined }
 
 // As `run`, for a call that waits for a lease.
 function take(owner, begin, signal) {
-  return observer.around ? observer.around(owner.name, () => run(owner, begin, signal, true)) : run(owner, begin, signal, true)
+  if (observer.around === undefined) return run(owner, begin, signal, true)
+  return observer.around(owner.name, async () => unparked(await run(owner, begin, signal, true)))
 }
 
 // As `run`, for a call that may end the native `lease`.
@@ -124,9 +153,7 @@ function end(owner, lease, begin) {
 
 // A number for a native watch, which calls `onLoss(failure)` once or never.
 function watch(onLoss) {
-  const number = ++last
-  open.set(number, { settle: (failure) => failure && onLoss(failure) })
-  return number
+  return open.add({ number: 0, settle: (failure) => failure && onLoss(failure) })
 }
 
 module.exports = { end, observer, offAbort, onAbort, port, run, take, watch }

@@ -17,9 +17,12 @@ const { RateLimit } = require('./rate_limit.js')
 const { RunOnce } = require('./run_once.js')
 const { ScheduledJob, checkJobOptions, recordOf } = require('./scheduled.js')
 
+const { Exclusive: EXCLUSIVE, Permits: PERMITS, Read: READ, Write: WRITE } = native.Mode
+
 // Its servers, and the entry to every verb. Documented in ../index.d.ts.
 class Client {
   #native
+  #number // the native client's, which is slow to read
   #provider
   #wait
 
@@ -34,6 +37,7 @@ class Client {
     const client = native.connect(port, texts, checked, this.#provider?.answer)
     if (!(client instanceof native.Client)) throw new QuorlockError(client)
     this.#native = client
+    this.#number = client.number
     this.#wait = checked.wait
   }
 
@@ -41,16 +45,25 @@ class Client {
     return new this(...fromRedis(redis, options))
   }
 
-  async acquire(name, options) {
-    return await this.#lock(name).acquire(options)
+  // This and `withLock` are not `async`, which would cost two more promises.
+  acquire(name, options) {
+    try {
+      return this.#lock(name).acquire(options)
+    } catch (error) {
+      return Promise.reject(error)
+    }
   }
 
   async tryAcquire(name, options) {
     return await this.#lock(name).tryAcquire(options)
   }
 
-  async withLock(name, options, body) {
-    return await this.#lock(name).withLock(options, body)
+  withLock(name, options, body) {
+    try {
+      return this.#lock(name).withLock(options, body)
+    } catch (error) {
+      return Promise.reject(error)
+    }
   }
 
   async acquireAll(names, options) {
@@ -66,12 +79,12 @@ class Client {
   }
 
   #lock(name) {
-    return new Lock(this.#native, check('name', name, is.name), this.#claim('lock', [name]))
+    return new Lock(this.#number, EXCLUSIVE, check('name', name, is.name), this.#claim('lock', [name]))
   }
 
   #all(names) {
     const all = checkNames(names)
-    return new Lock(this.#native, all, this.#claim('lock', all))
+    return new Lock(this.#number, EXCLUSIVE, all, this.#claim('lock', all))
   }
 
   // See nesting.js.
@@ -83,16 +96,16 @@ class Client {
     check('name', name, is.string)
     check('permits', permits, is.whole)
     const { n = 1 } = checkOptions(options, types.semaphore)
-    const semaphore = orThrow(this.#native.semaphore(name, permits, n))
-    return new Semaphore(this.#native, semaphore, this.#claim('semaphore', [name], n, permits))
+    orThrow(native.checkLock(this.#number, PERMITS, name, permits, n))
+    return new Semaphore(this.#native, this.#number, this.#claim('semaphore', [name], n, permits))
   }
 
   rwLock(name) {
     check('name', name, is.string)
     const readers = 2 ** 32 // more than there can be
-    const side = (write) =>
-      new Lock(this.#native, orThrow(this.#native.rwSide(name, write)), this.#claim('rw', [name], write ? readers : 1, readers))
-    return { name, read: side(false), write: side(true) }
+    orThrow(native.checkLock(this.#number, READ, name, readers, 1))
+    const side = (mode, part) => new Lock(this.#number, mode, name, this.#claim('rw', [name], part, readers))
+    return { name, read: side(READ, 1), write: side(WRITE, readers) }
   }
 
   election(name, options) {
@@ -105,15 +118,20 @@ class Client {
     if (typeof options === 'function') return this.#runOnce(name, body[0], options)
     if (body.length > 0) return this.#runOnce(name, options, ...body)
     check('name', name, is.string)
-    const { keep, busy, codec, ...rest } = checkOptions(options, types.runOnce)
-    check('keep', options?.keep, is.number)
-    return new RunOnce(orThrow(this.#native.runOnce(name, keep, rest)), this.#claim('lock', [name], 1, 1, rest.wait), busy, codec)
+    return this.#job(name, checkOptions(options, types.runOnce), options, true)
   }
 
   // Whatever is wrong with a call that gives a promise comes by that.
   async #runOnce(name, options, body) {
-    const { signal, within, ...rest } = checkOptions(options, types.runOnceNow)
-    return await this.runOnce(name, rest).run(body, { signal, within })
+    const checked = checkOptions(options, types.runOnceNow)
+    check('name', name, is.string)
+    const { signal, within } = checked
+    return (await this.#job(name, checked, checked, false).attempt(body, { signal, within })).value
+  }
+
+  #job(name, checked, given, validates) {
+    check('keep', given?.keep, is.number)
+    return new RunOnce(this.#native, this.#number, this.#claim('lock', [name], 1, 1, checked.wait), checked, validates)
   }
 
   scheduled(name, options) {
@@ -165,7 +183,7 @@ class Client {
   }
 
   atomic() {
-    return new Atomic(this, this.#native.atomic())
+    return new Atomic(this, this.#native.atomic(), this.#number)
   }
 
   rateLimit(name, rate) {
@@ -174,7 +192,11 @@ class Client {
     const { limit, per } = rate ?? {}
     check('limit', limit, is.whole)
     check('per', per, is.number)
-    return new RateLimit(this, orThrow(this.#native.rateLimit(name, checked)), name)
+    const { burst, batch, strict } = checked
+    // Only a strict limit's handle has state, and only a batch needs the handle for each take.
+    if (strict || batch !== undefined) return new RateLimit(this, orThrow(this.#native.rateLimit(name, checked)), name)
+    orThrow(native.checkRateLimit(this.#number, name, limit, per, burst))
+    return new RateLimit(this, undefined, name, { client: this.#native, number: this.#number, limit, per, burst })
   }
 
   stats() {

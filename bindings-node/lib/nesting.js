@@ -38,18 +38,25 @@ async function draining(close) {
 /** @param {Body} body */
 const isRunning = (body) => body.holding !== undefined
 
-// Runs `start` as a body that holds `claim`, so that acquires inside it can be recognized.
-/** @template T @param {{ held: boolean }} lease @param {Claim} claim @param {() => T} start */
-async function inside(lease, claim, start) {
-  const outer = context.getStore()?.filter(isRunning) ?? []
-  /** @type {Body} */
-  const body = { holding: { lease, claim }, isAdmitted: isDraining() && outer.length > 0 }
-  try {
-    return await context.run([...outer, body], start)
-  } finally {
-    body.holding = undefined
-  }
+// Returns a body that holds `claim`, for `runAs`. Call `leave` when it has ended.
+/** @param {{ held: boolean }} lease @param {Claim} claim @returns {Body} */
+function enter(lease, claim) {
+  return { holding: { lease, claim }, isAdmitted: isDraining() && (context.getStore()?.some(isRunning) ?? false) }
 }
+
+// Calls `start(argument)` as `body`, so that acquires inside it can be recognized.
+/** @template A, T @param {Body} body @param {(argument: A) => T} start @param {A} argument */
+function runAs(body, start, argument) {
+  const outer = context.getStore()
+  return context.run(outer === undefined ? [body] : [...outer.filter(isRunning), body], start, argument)
+}
+
+/** @param {Body} body */
+function leave(body) {
+  body.holding = undefined
+}
+
+const bodiesAround = () => context.getStore()
 
 // Warns if the caller's own bodies block `claim`. Call it when a wait begins.
 /** @param {Claim} claim @param {number} [wait] */
@@ -66,9 +73,10 @@ function tellOfOwn({ client, kind, names, part, whole, wait: usual }, wait = usu
   }
 }
 
-// Whether the caller runs inside a body whose work a drain waits for.
-function isUnder() {
-  return context.getStore()?.some((body) => isRunning(body) && !body.isAdmitted) ?? false
+// Whether a drain waits for the work of one of these bodies.
+/** @param {Body[] | undefined} bodies */
+function isUnder(bodies) {
+  return bodies?.some((body) => isRunning(body) && !body.isAdmitted) ?? false
 }
 
-module.exports = { draining, inside, isDraining, isUnder, tellOfOwn }
+module.exports = { bodiesAround, draining, enter, isDraining, isUnder, leave, runAs, tellOfOwn }

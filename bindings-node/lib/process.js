@@ -23,19 +23,34 @@ function publish(level, message, fields) {
   else if (level === 'warn' || level === 'error') emitWarning(message, fields)
 }
 
-// Each acquire and release is a debug event, and to bring one here is dear. Nothing tells of a new subscriber, so it is looked for.
-let debugging = false
+// Each acquire and release is a debug event, and each cached result an info event. To bring one here is dear, so that starts with the first
+// subscriber.
+let lowestLevel = 'warn'
 
 function lookForSubscribers() {
-  if (debugging || !hears('debug')) return
-  debugging = true
-  native.listenToDebug()
+  const level = channels.debug.hasSubscribers ? 'debug' : channels.info.hasSubscribers ? 'info' : lowestLevel
+  if (level === lowestLevel || lowestLevel === 'debug') return
+  lowestLevel = level
+  native.listenToMore(level === 'debug')
+}
+
+// Nothing tells of a new subscriber, but `diagnostics.subscribe` calls the channel's method. In case a runtime's does not, each call and a
+// timer look for subscribers too.
+function noticeSubscribers(channel) {
+  function subscribe(listener) {
+    Object.getPrototypeOf(this).subscribe.call(this, listener)
+    lookForSubscribers()
+  }
+  Object.defineProperty(channel, 'subscribe', { value: subscribe, writable: true, configurable: true })
 }
 
 // Development servers load the package anew at each change: one copy listens, for all of them.
 if (native.firstLoad()) {
   if (isMainThread && 'deno' in process.versions) native.beginMain()
   const listening = native.listen(publish)
+  noticeSubscribers(channels.debug)
+  noticeSubscribers(channels.info)
+  lookForSubscribers()
   setInterval(lookForSubscribers, 1000).unref()
   // The core releases after all listeners. This one only tells it that the process ends, and not just a worker thread.
   const end = () => isMainThread && native.beginExit()

@@ -1,18 +1,26 @@
 'use strict'
 const { run } = require('./calls.js')
 const { invalid, orThrow } = require('./error.js')
+const addon = require('./native.js')
 const { check, checkOptions, is, types } = require('./options.js')
 
 // So many tokens in a time, for everybody who uses the name. Documented in ../index.d.ts.
 class RateLimit {
   #client // so that it is not collected while its limit is in use
-  #native
+  #handle
   #name
+  #plain // its native client and its rate, if it is passed by value
 
-  constructor(client, native, name) {
+  constructor(client, handle, name, plain) {
     this.#client = client
-    this.#native = native
+    this.#handle = handle
     this.#name = name
+    this.#plain = plain
+  }
+
+  // A plain limit gets a handle at the first call other than `take`.
+  get #native() {
+    return (this.#handle ??= orThrow(this.#plain.client.rateLimit(this.#name, this.#plain)))
   }
 
   get name() {
@@ -28,7 +36,9 @@ class RateLimit {
 
   async take(n = 1) {
     check('n', n, is.whole)
-    return this.#native.takeLocal(n) ?? (await run(this, (number) => this.#native.take(number, n)))
+    if (this.#plain === undefined) return this.#native.takeLocal(n) ?? (await run(this, (number) => this.#native.take(number, n)))
+    const { number: client, limit, per, burst } = this.#plain
+    return await run(this, (number) => addon.take(client, number, n, this.#name, limit, per, burst))
   }
 
   async acquire(n = 1, options) {

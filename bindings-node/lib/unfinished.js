@@ -10,8 +10,8 @@ const isConnection = (value) => value instanceof Duplex && value.writable && val
 
 /** @param {unknown} value */
 function kindOfWork(value) {
-  if (isGeneratorObject(value)) return 'generator'
   if (typeof value !== 'object' || value === null) return undefined
+  if (isGeneratorObject(value)) return 'generator'
   const tag = Reflect.get(value, Symbol.toStringTag)
   // `map`, `filter` and the other helpers of an iterator run their callbacks only when the result is consumed.
   if (tag === 'Iterator Helper') return 'iterator'

@@ -1,5 +1,6 @@
 //! Atomic updates. Each method starts a call that is settled through the port.
 
+use crate::client::numbered;
 use crate::error::{Failure, or_failure};
 use crate::options::{count, millis};
 use crate::port::Port;
@@ -28,6 +29,18 @@ impl Atomic {
     pub fn new(atomic: quorlock::Atomic, port: Port) -> Atomic {
         Atomic { atomic, port }
     }
+}
+
+/// Starts running a script. Resolves to its result.
+#[napi(catch_unwind)]
+pub fn eval_script(client: u32, call: f64, keys: Vec<String>, script: String, args: Option<Vec<Bytes<'_>>>) {
+    let (client, port) = numbered(client);
+    let (atomic, args) = (client.atomic(), byte_strings(args.unwrap_or_default()));
+    let eval = async move {
+        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
+        atomic.eval(&keys, &script, &slices(&args)).await
+    };
+    port.run(call, eval, Reply::from);
 }
 
 #[napi]
@@ -120,17 +133,6 @@ impl Atomic {
     pub fn replace(&self, key: String, kind: String, ttl: Option<f64>) -> Either<Replacement, Failure> {
         let begun = millis("ttl", ttl).and_then(|ttl| self.atomic.replace(&key, Kind::from_name(&kind)?, ttl));
         or_failure(begun.map(|replacement| Replacement::new(replacement, self.port.clone())))
-    }
-
-    /// Starts running a script. Resolves to its result.
-    #[napi(catch_unwind)]
-    pub fn eval(&self, call: f64, keys: Vec<String>, script: String, args: Vec<Bytes<'_>>) {
-        let (atomic, args) = (self.atomic.clone(), byte_strings(args));
-        let eval = async move {
-            let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-            atomic.eval(&keys, &script, &slices(&args)).await
-        };
-        self.port.run(call, eval, Reply::from);
     }
 
     /// Starts reading a string and recording the fence. Resolves to its bytes, or null.

@@ -4,20 +4,19 @@ use crate::atomic::Atomic;
 use crate::credentials;
 use crate::election::{Election, ElectionOptions};
 use crate::environment;
-use crate::environment::blocks;
 use crate::error::{Failure, or_failure};
-use crate::lease::{Lease, nest};
+use crate::handles::Handles;
+use crate::lease::Lease;
 use crate::options::{self, ClientOptions, millis};
 use crate::plain::PlainLock;
-use crate::port::{Attempt, Port};
+use crate::port::Port;
 use crate::rate_limit::{RateLimit, RateOptions};
 use crate::run_once::{RunOnce, RunOnceOptions};
 use crate::scheduled::{JobRecord, ScheduledJob, ScheduledJobOptions};
-use crate::shared_locks::{RwSide, Semaphore};
 use napi::Env;
-use napi::bindgen_prelude::{Buffer, ClassInstance, Either, Either4, Null};
+use napi::bindgen_prelude::{Buffer, ClassInstance, Either, Null};
 use napi_derive::napi;
-use quorlock::{LockOptions, Result, Unit, bridge, duration};
+use quorlock::{Unit, bridge, duration};
 use std::rc::Rc;
 
 /// One server's result in a ping.
@@ -53,14 +52,26 @@ impl From<(quorlock::ServerStatus, Vec<&str>)> for ServerState {
     }
 }
 
-/// What to acquire: a lock, a multi-lock, semaphore permits, or one side of a read-write lock.
-type Target<'a> = Either4<String, Vec<String>, ClassInstance<'a, Semaphore>, ClassInstance<'a, RwSide>>;
+thread_local! {
+    static CLIENTS: Handles<(Rc<quorlock::Client>, Port)> = const { Handles::new() };
+}
+
+/// Returns the client that has this number, and its port. The number is valid as long as the client's handle lives.
+pub fn numbered(number: u32) -> (Rc<quorlock::Client>, Port) {
+    CLIENTS.with(|clients| clients.with(number, |entry| entry.clone()))
+}
+
+/// Frees the numbers of an environment that has ended.
+pub fn forget_numbers() {
+    CLIENTS.with(Handles::clear);
+}
 
 /// The handle of a core client.
 #[napi]
 pub struct Client {
     pub(crate) client: Rc<quorlock::Client>,
     pub(crate) port: Port,
+    number: u32,
 }
 
 /// Creates a client, without I/O.
@@ -75,51 +86,19 @@ pub fn connect(
     let credentials = answer.map(|answer| credentials::provider(&env, answer)).transpose()?;
     let client = quorlock::ClientOptions::try_from(options)
         .and_then(|options| quorlock::Client::with_options(urls, quorlock::ClientOptions { credentials, ..options }));
-    Ok(or_failure(client.map(|client| Client { client: environment::register(client), port: Port::clone(&port) })))
+    Ok(or_failure(client.map(|client| {
+        let (client, port) = (environment::register(client), Port::clone(&port));
+        let number = CLIENTS.with(|clients| clients.insert((client.clone(), port.clone())));
+        Client { client, port, number }
+    })))
 }
 
 #[napi]
-#[allow(clippy::too_many_arguments, reason = "an object would cost a crossing for each property")]
 impl Client {
-    /// Starts an acquire. If it is `abortable`, the returned handle can cancel it.
-    #[napi(catch_unwind)]
-    pub fn acquire(
-        &self,
-        call: f64,
-        abortable: bool,
-        target: Target<'_>,
-        ttl: Option<f64>,
-        wait: Option<f64>,
-        renew: Option<bool>,
-        max_hold: Option<f64>,
-        label: Option<String>,
-        within: Option<ClassInstance<Lease>>,
-    ) -> Option<Attempt> {
-        let lock = options::lock(ttl, wait, renew, max_hold, label).and_then(|options| self.lock(target, options));
-        let (lock, port) = (lock.map(|lock| nest(lock, within, quorlock::Lock::within)), self.port.clone());
-        let acquire = async move { lock?.acquire().await };
-        let attempt = self.port.run(call, acquire, move |lease| Lease::new(lease, port));
-        abortable.then_some(attempt)
-    }
-
-    /// Starts a non-blocking attempt. Resolves to null if the lock is held.
-    #[napi(catch_unwind)]
-    pub fn try_acquire(
-        &self,
-        call: f64,
-        abortable: bool,
-        target: Target<'_>,
-        ttl: Option<f64>,
-        renew: Option<bool>,
-        max_hold: Option<f64>,
-        label: Option<String>,
-        within: Option<ClassInstance<Lease>>,
-    ) -> Option<Attempt> {
-        let lock = options::lock(ttl, None, renew, max_hold, label).and_then(|options| self.lock(target, options));
-        let (lock, port) = (lock.map(|lock| nest(lock, within, quorlock::Lock::within)), self.port.clone());
-        let attempt = async move { lock?.try_acquire().await };
-        let attempt = self.port.run(call, attempt, move |lease| lease.map(|lease| Lease::new(lease, port)));
-        abortable.then_some(attempt)
+    /// The number by which free functions know this client.
+    #[napi(getter, catch_unwind)]
+    pub fn number(&self) -> u32 {
+        self.number
     }
 
     /// Starts pinging every server.
@@ -158,20 +137,6 @@ impl Client {
     #[napi(catch_unwind)]
     pub fn rate_limit(&self, name: String, rate: RateOptions) -> Either<RateLimit, Failure> {
         or_failure(RateLimit::new(&self.client, self.port.clone(), name, rate))
-    }
-
-    /// Creates a semaphore whose leases each take `n` permits, without I/O.
-    #[napi(catch_unwind)]
-    pub fn semaphore(&self, name: String, permits: f64, n: f64) -> Either<Semaphore, Failure> {
-        let semaphore = options::count("permits", permits).and_then(|permits| self.client.semaphore(name, permits));
-        let semaphore = semaphore.and_then(|semaphore| semaphore.taking(options::count("n", n)?));
-        or_failure(semaphore.map(|semaphore| Semaphore::new(semaphore, self.port.clone())))
-    }
-
-    /// Creates the read or write side of a read-write lock, without I/O.
-    #[napi(catch_unwind)]
-    pub fn rw_side(&self, name: String, write: bool) -> Either<RwSide, Failure> {
-        or_failure(self.client.rw_lock(name).map(|lock| RwSide::new(lock, write)))
     }
 
     /// Creates an election, without I/O.
@@ -238,22 +203,11 @@ impl Client {
     }
 }
 
-impl Client {
-    fn lock(&self, target: Target<'_>, options: LockOptions) -> Result<quorlock::Lock> {
-        let lock = match target {
-            Either4::A(name) => self.client.lock_with(name, options),
-            Either4::B(names) => self.client.lock_all(names, options),
-            Either4::C(semaphore) => semaphore.lock(options),
-            Either4::D(side) => side.lock(options),
-        };
-        Ok(lock?.inside(blocks()))
-    }
-}
-
 impl Drop for Client {
     /// A pending call keeps its client alive. So this runs either when the client is unused, or when the whole environment ends, as when a
     /// waiting worker thread is terminated. It cancels the waits that nobody is left to receive.
     fn drop(&mut self) {
+        CLIENTS.with(|clients| clients.remove(self.number));
         self.client.interrupt();
         crate::stats::retire(&self.client);
     }

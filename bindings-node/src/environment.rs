@@ -28,6 +28,8 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
     if first {
         CLIENTS.set(Some(Vec::new()));
         ENDED.set(false);
+        // Node.js aborts if its descriptors are closed.
+        bridge::trust_descriptors();
         let to_close = Rc::<RefCell<Vec<Client>>>::default();
         // This is finalized after all handles, which need their client to undo what they have begun.
         env.set_instance_data(to_close.clone(), (), |context| {
@@ -43,6 +45,8 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
             to_close.replace(clients());
             CLIENTS.set(None);
             ENDED.set(true);
+            crate::parked::drop_all();
+            crate::client::forget_numbers();
         })?;
     }
     Ok(first)

@@ -33,14 +33,19 @@ pub fn listen(env: Env, publish: Function<Published, ()>) -> napi::Result<Extern
     })?;
     let publish = Arc::new((events, wake));
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&publish));
-    HOOK.call_once(|| log::set_nonblocking_hook(Level::Info, Box::new(broadcast)));
+    HOOK.call_once(|| log::set_nonblocking_hook(Level::Warn, Box::new(broadcast)));
     Ok(External::new(publish))
 }
 
-/// Enables debug events.
+/// Enables info events, and `debug` events too. They stay enabled, because other environments may have subscribers.
 #[napi(catch_unwind)]
-pub fn listen_to_debug() {
-    log::set_nonblocking_hook(Level::Debug, Box::new(broadcast));
+pub fn listen_to_more(debug: bool) {
+    static LOWEST: Mutex<Level> = Mutex::new(Level::Info);
+    let mut lowest = LOWEST.lock().unwrap_or_else(PoisonError::into_inner);
+    if debug {
+        *lowest = Level::Debug;
+    }
+    log::set_nonblocking_hook(*lowest, Box::new(broadcast));
 }
 
 /// Most leaked leases come from a race with a timer: the acquire still resolves after losing the race, and nobody uses its result.

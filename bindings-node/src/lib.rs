@@ -14,20 +14,23 @@ mod environment;
 mod error;
 mod events;
 mod fence;
+mod handles;
 mod inspect;
 mod lease;
 mod libuv;
+mod lock;
 mod memory;
 mod monitoring;
 mod options;
+mod parked;
 mod plain;
 mod port;
 mod quick_exit;
 mod rate_limit;
 mod replacement;
+mod results;
 mod run_once;
 mod scheduled;
-mod shared_locks;
 mod sql;
 mod stats;
 mod transaction;
@@ -35,6 +38,10 @@ mod value;
 mod wake;
 
 use napi_derive::napi;
+
+/// Serves only this library's Rust code. The process keeps its `malloc`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The version of the core, and so of the package.
 #[napi]

@@ -4,11 +4,13 @@
 //! replies come through the core's thread instead. The only assumption about its structs is that a handle starts with the user's pointer.
 #![allow(unsafe_code)]
 
-use crate::port::{Port, Settled, Settlement, event_loop};
-use napi::bindgen_prelude::{FunctionRef, JsValuesTupleIntoVec};
+use crate::port::{MAX_BATCH, Port, event_loop};
+use crate::results::{Results, Settlement};
+use napi::bindgen_prelude::{FromNapiValue, FunctionRef, JsValuesTupleIntoVec};
 use napi::{Env, JsValue, sys};
 use napi_derive::napi;
 use quorlock::bridge::EventLoop;
+use std::cell::Cell;
 use std::ffi::{c_int, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr::null_mut;
@@ -20,12 +22,18 @@ type Close = unsafe extern "C" fn(Handle, unsafe extern "C" fn(Handle));
 const UV_POLL: c_int = 8;
 const UV_READABLE: c_int = 1;
 
+/// A smaller batch would not pay for its write.
+const MIN_BATCH: usize = 16;
+
 /// The state of the poll handle. It lives until libuv has closed the handle.
 struct Watch {
     event_loop: Rc<EventLoop>,
     env: Env,
     port: Port,
-    settle: FunctionRef<Settled, ()>,
+    settle: FunctionRef<Results, u32>,
+    /// How many results to deliver together. The calls that follow from them are sent together. That is half of the calls under way, so that
+    /// the server works on one half while JavaScript works on the other.
+    batch_size: Cell<usize>,
     /// The handle's memory.
     _memory: Vec<u128>,
     close: Close,
@@ -35,11 +43,11 @@ struct Watch {
 
 /// Makes this environment's loop poll the servers, if possible. Call it only in Node itself: other runtimes only pretend to have libuv.
 #[napi(catch_unwind)]
-pub fn hear_answers(env: Env, port: &Port, settle: FunctionRef<Settled, ()>) {
+pub fn hear_answers(env: Env, port: &Port, settle: FunctionRef<Results, u32>) {
     watch(env, port.clone(), settle);
 }
 
-fn watch(env: Env, port: Port, settle: FunctionRef<Settled, ()>) -> Option<()> {
+fn watch(env: Env, port: Port, settle: FunctionRef<Results, u32>) -> Option<()> {
     let event_loop = event_loop()?;
     #[cfg(unix)]
     let node = libloading::os::unix::Library::this();
@@ -59,8 +67,9 @@ fn watch(env: Env, port: Port, settle: FunctionRef<Settled, ()>) -> Option<()> {
         if init(env.get_uv_event_loop().ok()?, handle, event_loop.descriptor()) != 0 {
             return None;
         }
-        *handle =
-            Box::into_raw(Box::new(Watch { event_loop, env, port, settle, _memory: memory, close, hook: null_mut() }));
+        let batch_size = Cell::new(MIN_BATCH);
+        let watch = Watch { event_loop, env, port, settle, batch_size, _memory: memory, close, hook: null_mut() };
+        *handle = Box::into_raw(Box::new(watch));
         sys::napi_add_async_cleanup_hook(env.raw(), Some(on_cleanup), handle.cast(), &raw mut (**handle).hook);
         start(handle, UV_READABLE, on_readable);
         // The JavaScript half decides what keeps the process alive.
@@ -73,18 +82,23 @@ unsafe extern "C" fn on_readable(handle: Handle, _status: c_int, _events: c_int)
     // SAFETY: the handle is not closed yet, so its `Watch` is alive.
     let watch = unsafe { &**handle };
     let _ = catch_unwind(AssertUnwindSafe(|| {
-        for result in watch.port.poll(&watch.event_loop) {
+        let mut results = watch.port.poll(&watch.event_loop);
+        while let left @ 1.. = results.len() {
+            let batch: Vec<_> = results.by_ref().take(watch.batch_size.get()).collect();
             // This fails if the environment is shutting down. An undelivered lease is then dropped, which releases it.
-            let _ = watch.env.run_in_scope(|| watch.deliver(result));
+            let deliver = || _ = watch.env.run_in_scope(|| watch.deliver(batch));
+            // A single caller's next call has no company to expect.
+            if left == 1 { deliver() } else { watch.event_loop.batch(deliver) }
         }
     }));
 }
 
 impl Watch {
     /// Calls `settle` the way Node calls into JavaScript: microtasks run afterwards, and an exception counts as uncaught.
-    fn deliver(&self, result: Settlement) -> napi::Result<()> {
+    fn deliver(&self, batch: Vec<Settlement>) -> napi::Result<()> {
         let env = self.env.raw();
-        let (settle, args) = (self.settle.borrow_back(&self.env)?.raw(), result(&self.env)?.into_vec(env)?);
+        let settle = self.settle.borrow_back(&self.env)?.raw();
+        let args = Results::new(&self.env, batch.into_iter()).into_vec(env)?;
         let mut returned = null_mut();
         // SAFETY: this is the environment's thread, and the values belong to the open scope.
         unsafe {
@@ -93,6 +107,9 @@ impl Watch {
             if status == sys::Status::napi_pending_exception {
                 sys::napi_get_and_clear_last_exception(env, &mut returned);
                 sys::napi_fatal_exception(env, returned);
+            } else if status == sys::Status::napi_ok {
+                let under_way = u32::from_napi_value(env, returned)? as usize;
+                self.batch_size.set(under_way.div_ceil(2).clamp(MIN_BATCH, MAX_BATCH));
             }
         }
         Ok(())

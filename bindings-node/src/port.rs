@@ -7,10 +7,10 @@
 //! Results wait in our own queue, because a thread-safe function leaks its contents when a worker thread is terminated. A leaked lease
 //! would stay held and renewed. Our queue drops it, which releases it.
 
-use crate::error::Failure;
+use crate::results::{Outcome, Results, Settlement, Value, settlement};
 use crate::wake::Wake;
-use napi::bindgen_prelude::{FnArgs, Function, ToNapiValue};
-use napi::{Env, Error, JsValue, sys};
+use napi::bindgen_prelude::{Function, ToNapiValue};
+use napi::{Env, Error};
 use napi_derive::napi;
 use quorlock::Result;
 use quorlock::bridge::{self, Completions, EventLoop, Task};
@@ -19,11 +19,9 @@ use std::future::Future;
 use std::rc::{Rc, Weak};
 use std::sync::{Arc, OnceLock};
 
-/// The arguments of the JavaScript function `settle`: the call's number and how it ended.
-pub type Settled = FnArgs<(f64, Option<Failure>, Option<sys::napi_value>)>;
+/// The most results that one call of `settle` carries.
+pub const MAX_BATCH: usize = 64;
 
-/// An undelivered result. The JavaScript value is created later, because only the environment's own thread may do that.
-pub type Settlement = Box<dyn FnOnce(&Env) -> napi::Result<Settled> + Send>;
 type Queue = Arc<Completions<Settlement>>;
 
 thread_local! {
@@ -40,9 +38,9 @@ pub fn event_loop() -> Option<Rc<EventLoop>> {
 }
 
 /// The receiving end of the queue. It is dropped with the environment.
-struct Results(Queue);
+struct Receiver(Queue);
 
-impl Drop for Results {
+impl Drop for Receiver {
     /// Discards the undelivered results. They cannot wait for the queue to be dropped, because a queued lease holds its port, and so keeps
     /// the queue alive.
     fn drop(&mut self) {
@@ -57,17 +55,23 @@ pub struct Port {
     queue: Queue,
 }
 
-/// Creates the environment's port. `settle(call, failure, value)` is called once for each call that is not cancelled.
+/// Creates the environment's port. `settle` receives the result of each call that is not cancelled, and returns how many calls were
+/// under way.
 #[napi(catch_unwind)]
-pub fn open_port(env: Env, settle: Function<Settled, ()>) -> napi::Result<Port> {
+pub fn open_port(env: Env, settle: Function<Results, u32>) -> napi::Result<Port> {
     let slot = Arc::new(OnceLock::new());
-    let hook = slot.clone();
-    let queue = Arc::new(Completions::with_wake_hook(move |_| hook.get().is_some_and(Wake::call)));
-    let results = Results(queue.clone());
+    let (hook, again) = (slot.clone(), slot.clone());
+    // One wake-up serves all results that are queued until it is handled.
+    let queue = Arc::new(Completions::with_wake_hook(move |length| length > 1 || hook.get().is_some_and(Wake::call)));
+    let receiver = Receiver(queue.clone());
     let wake = Wake::new(&env, settle, move |env| {
-        // `Port::poll` may have taken the result already.
-        let settlement = results.0.pop().ok_or_else(|| Error::from_reason("spurious wake-up"))?;
-        settlement(env)
+        let batch: Vec<_> = std::iter::from_fn(|| receiver.0.pop()).take(MAX_BATCH).collect();
+        if batch.len() == MAX_BATCH {
+            again.get().map(Wake::call);
+        }
+        // `Port::poll` may have taken the results already.
+        let results = Results::new(env, batch.into_iter());
+        if results.is_empty() { Err(Error::from_reason("spurious wake-up")) } else { Ok(results) }
     })?;
     slot.get_or_init(|| wake);
     Ok(Port { queue })
@@ -81,14 +85,24 @@ impl Port {
         future: impl Future<Output = Result<T>> + Send + 'static,
         convert: impl FnOnce(T) -> V + Send + 'static,
     ) -> Attempt {
+        self.run_as(number, future, |result| Value(convert(result)))
+    }
+
+    /// Like [`Port::run`], for an outcome in any form.
+    pub fn run_as<T: Send + 'static, O: Outcome>(
+        &self,
+        number: f64,
+        future: impl Future<Output = Result<T>> + Send + 'static,
+        convert: impl FnOnce(T) -> O + Send + 'static,
+    ) -> Attempt {
+        // The future takes kilobytes, and would otherwise be copied at every step into its task.
+        let work = bridge::catch_panic(Box::pin(future));
         let (call, event_loop) = (self.call(number), EVENT_LOOP.with_borrow(Weak::upgrade));
-        Attempt(bridge::begin(event_loop.as_deref(), bridge::catch_panic(future), move |result| {
-            call.settle(move || result.map(convert))
-        }))
+        Attempt(bridge::begin(event_loop.as_deref(), work, move |result| call.settle_as(move || result.map(convert))))
     }
 
     /// Reads the servers' replies, and returns the results of the calls that they complete.
-    pub fn poll(&self, event_loop: &EventLoop) -> impl Iterator<Item = Settlement> {
+    pub fn poll(&self, event_loop: &EventLoop) -> impl ExactSizeIterator<Item = Settlement> {
         self.queue.poll(event_loop)
     }
 
@@ -107,14 +121,11 @@ pub struct Call {
 impl Call {
     /// Settles the call. Any thread may do this.
     pub fn settle<V: ToNapiValue>(self, value: impl FnOnce() -> Result<V> + Send + 'static) {
-        let Call { number, queue } = self;
-        queue.push(Box::new(move |env| {
-            Ok(match value() {
-                Ok(value) => (number, None, Some(value.into_unknown(env)?.raw())),
-                Err(error) => (number, Some(error.into()), None),
-            }
-            .into())
-        }));
+        self.settle_as(|| value().map(Value));
+    }
+
+    fn settle_as<O: Outcome>(self, outcome: impl FnOnce() -> Result<O> + Send + 'static) {
+        self.queue.push(settlement(self.number, outcome));
     }
 }
 

@@ -1,8 +1,11 @@
 //! Rate limits. Each method that does I/O starts a call that is settled through the port.
 
+use crate::client::numbered;
 use crate::error::{Failure, or_failure};
 use crate::options::wait;
 use crate::port::{Attempt, Port};
+use crate::results::{Form, Outcome, Results};
+use napi::Env;
 use napi::bindgen_prelude::{ClassInstance, Either, Null};
 use napi_derive::napi;
 use quorlock::{Rate, Result, Unit, Wait, duration};
@@ -42,6 +45,40 @@ impl From<quorlock::Decision> for Decision {
     }
 }
 
+impl Outcome for Decision {
+    fn append_to(self, results: &mut Results, env: &Env) -> napi::Result<()> {
+        let Decision { allowed, remaining, retry_after, full_after, limit } = self;
+        results.append(env, Form::Decision, [allowed.into(), remaining, retry_after, full_after, limit])
+    }
+}
+
+fn limiter(client: &quorlock::Client, name: String, rate: RateOptions) -> Result<quorlock::RateLimit> {
+    let RateOptions { limit, per, burst, batch, strict } = rate;
+    let rate = Rate {
+        limit: limit as u64,
+        per: duration("per", per, Unit::Milliseconds)?,
+        burst: burst.map(|burst| burst as u64),
+        batch: batch.map(|batch| batch as u64),
+    };
+    let limiter = client.rate_limit(name, rate)?;
+    if strict == Some(true) { limiter.strict() } else { Ok(limiter) }
+}
+
+/// Returns the failure if [`take`] would refuse this limit.
+#[napi(catch_unwind)]
+pub fn check_rate_limit(client: u32, name: String, limit: f64, per: f64, burst: Option<f64>) -> Option<Failure> {
+    let rate = RateOptions { limit, per, burst, batch: None, strict: None };
+    limiter(&numbered(client).0, name, rate).err().map(Into::into)
+}
+
+/// Like [`RateLimit::take`], for a limit that is passed by value. Programs create a user's limit for each request.
+#[napi(catch_unwind)]
+pub fn take(client: u32, call: f64, n: f64, name: String, limit: f64, per: f64, burst: Option<f64>) {
+    let (client, port) = numbered(client);
+    let limiter = limiter(&client, name, RateOptions { limit, per, burst, batch: None, strict: None });
+    port.run_as(call, async move { limiter?.take(n as u64).await }, Decision::from);
+}
+
 /// The handle of a core limiter.
 #[napi]
 pub struct RateLimit {
@@ -51,16 +88,7 @@ pub struct RateLimit {
 
 impl RateLimit {
     pub fn new(client: &quorlock::Client, port: Port, name: String, rate: RateOptions) -> Result<RateLimit> {
-        let RateOptions { limit, per, burst, batch, strict } = rate;
-        let rate = Rate {
-            limit: limit as u64,
-            per: duration("per", per, Unit::Milliseconds)?,
-            burst: burst.map(|burst| burst as u64),
-            batch: batch.map(|batch| batch as u64),
-        };
-        let limiter = client.rate_limit(name, rate)?;
-        let limiter = if strict == Some(true) { limiter.strict()? } else { limiter };
-        Ok(RateLimit { limiter, port })
+        Ok(RateLimit { limiter: limiter(client, name, rate)?, port })
     }
 }
 
@@ -83,7 +111,7 @@ impl RateLimit {
     #[napi(catch_unwind)]
     pub fn take(&self, call: f64, n: f64) {
         let limiter = self.limiter.clone();
-        self.port.run(call, async move { limiter.take(n as u64).await }, Decision::from);
+        self.port.run_as(call, async move { limiter.take(n as u64).await }, Decision::from);
     }
 
     /// Starts waiting for tokens. If it is `abortable`, the returned handle can cancel it.
@@ -91,7 +119,7 @@ impl RateLimit {
     pub fn acquire(&self, call: f64, abortable: bool, n: f64, timeout: Option<f64>) -> Option<Attempt> {
         let (limiter, wait) = (self.limiter.clone(), wait(timeout));
         let acquire = async move { limiter.acquire(n as u64, wait?.unwrap_or(Wait::Forever)).await };
-        let attempt = self.port.run(call, acquire, Decision::from);
+        let attempt = self.port.run_as(call, acquire, Decision::from);
         abortable.then_some(attempt)
     }
 
@@ -106,7 +134,7 @@ impl RateLimit {
     #[napi(catch_unwind)]
     pub fn peek(&self, call: f64) {
         let limiter = self.limiter.clone();
-        self.port.run(call, async move { limiter.peek().await }, Decision::from);
+        self.port.run_as(call, async move { limiter.peek().await }, Decision::from);
     }
 
     /// Starts refilling the limit completely.

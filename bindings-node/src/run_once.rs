@@ -1,5 +1,6 @@
 //! Run-once jobs. The job's body runs in JavaScript.
 
+use crate::client::numbered;
 use crate::environment::blocks;
 use crate::lease::{Lease, nest};
 use crate::options::{self, count, millis};
@@ -75,27 +76,50 @@ pub struct RunOnce {
 
 impl RunOnce {
     pub fn new(client: &quorlock::Client, port: Port, name: String, keep: f64, o: RunOnceOptions) -> Result<RunOnce> {
-        let max_attempts = o.max_attempts.map(|max| count("maxAttempts", max)).transpose()?;
-        let job = client.run_once(name, duration("keep", keep, Unit::Milliseconds)?, o.try_into()?)?;
-        let job = if let Some(max) = max_attempts { job.max_attempts(max)? } else { job };
-        Ok(RunOnce { job, port })
+        Ok(RunOnce { job: job(client, name, keep, o)?, port })
     }
+}
+
+fn job(client: &quorlock::Client, name: String, keep: f64, options: RunOnceOptions) -> Result<quorlock::RunOnce> {
+    let max_attempts = options.max_attempts.map(|max| count("maxAttempts", max)).transpose()?;
+    let job = client.run_once(name, duration("keep", keep, Unit::Milliseconds)?, options.try_into()?)?;
+    if let Some(max) = max_attempts { job.max_attempts(max) } else { Ok(job) }
+}
+
+/// Starts a job. Resolves to its lease, or to its stored result. If it is `abortable`, the returned handle can cancel it.
+///
+/// The job is passed by value, because most calls find its result and need no [`RunOnce`].
+#[napi(catch_unwind)]
+#[allow(clippy::too_many_arguments, reason = "an object would cost a crossing for each property")]
+pub fn begin_job(
+    client: u32,
+    call: f64,
+    abortable: bool,
+    name: String,
+    keep: f64,
+    ttl: Option<f64>,
+    wait: Option<f64>,
+    max_hold: Option<f64>,
+    max_attempts: Option<f64>,
+    label: Option<String>,
+    retry_after: Option<f64>,
+    at_least_for: Option<f64>,
+    within: Option<ClassInstance<Lease>>,
+) -> Option<Attempt> {
+    let (client, port) = numbered(client);
+    let options = RunOnceOptions { ttl, wait, max_hold, max_attempts, label, retry_after, at_least_for };
+    let job =
+        job(&client, name, keep, options).map(|job| nest(job.inside(blocks()), within, quorlock::RunOnce::within));
+    let own_port = port.clone();
+    let attempt = port.run(call, async move { job?.begin_given().await }, move |begun| match begun {
+        Begun::Ours(lease) => Either::A(Lease::new(lease, own_port)),
+        Begun::Done(given) => Either::B(Done::from(given)),
+    });
+    abortable.then_some(attempt)
 }
 
 #[napi]
 impl RunOnce {
-    /// Starts the job. Resolves to its lease, or to its stored result. If it is `abortable`, the returned handle can cancel it.
-    #[napi(catch_unwind)]
-    pub fn begin(&self, call: f64, abortable: bool, within: Option<ClassInstance<Lease>>) -> Option<Attempt> {
-        let job = nest(self.job.clone().inside(blocks()), within, quorlock::RunOnce::within);
-        let port = self.port.clone();
-        let attempt = self.port.run(call, async move { job.begin_given().await }, move |begun| match begun {
-            Begun::Ours(lease) => Either::A(Lease::new(lease, port)),
-            Begun::Done(given) => Either::B(Done::from(given)),
-        });
-        abortable.then_some(attempt)
-    }
-
     /// Starts storing the result and releasing the lease.
     #[napi(catch_unwind)]
     pub fn finish(&self, call: f64, lease: ClassInstance<Lease>, done: Done) {

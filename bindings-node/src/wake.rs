@@ -35,9 +35,9 @@ impl Slot {
 
 impl Wake {
     /// `arguments` creates the arguments of each call, on the environment's thread.
-    pub fn new<A: JsValuesTupleIntoVec>(
+    pub fn new<A: JsValuesTupleIntoVec, R>(
         env: &Env,
-        function: Function<A, ()>,
+        function: Function<A, R>,
         arguments: impl Fn(&Env) -> napi::Result<A> + 'static,
     ) -> napi::Result<Wake> {
         let mut resource = Object::new(env)?;
