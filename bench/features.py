@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from harness.feature_cases import CASES, Case, Setup
+from harness.feature_cases import CASES, MAX_NAMES_IN_USE, Case, Setup
 from harness.feature_languages import LANGUAGES, Language
 from harness.feature_options import parse_options
 from harness.feature_table import HEADER, Rounds, row
@@ -71,11 +71,17 @@ class Comparison:
                 worker.turn(0, least_calls=size)
         return [ours, theirs]
 
-    def compile(self, sides: list[Side]) -> None:
+    def callers(self, case: Case, size: int) -> list[int]:
+        """Return the numbers of callers that get a row."""
+        names = int(case.setup(size).get("names", 0))
+        usual = [count for count in self.language.callers if count == 1 or count * names <= MAX_NAMES_IN_USE]
+        return [count for count in self.options.callers or usual if count > size or not case.is_contended]
+
+    def compile(self, sides: list[Side], callers: list[int]) -> None:
         """Let a JIT compiler finish with each feature that is new to its worker. Many callers reach its thresholds sooner than one."""
         for worker, setup in sides:
             if self.language.jit_ms and not self.options.quick and setup["feature"] not in worker.compiled:
-                worker.set_up(setup | {"port": self.server.port, "tasks": max(8, *self.options.callers)})
+                worker.set_up(setup | {"port": self.server.port, "tasks": max([8, *callers])})
                 worker.warm_up(self.language.jit_ms, FEATURE_WARM_UPS if worker.compiled else FIRST_WARM_UPS)
                 worker.compiled.add(setup["feature"])
 
@@ -100,10 +106,8 @@ class Comparison:
     def rows(self, name: str, size: int) -> Iterator[str]:
         case, options = CASES[name], self.options
         sides = self.sides(name, size)
-        self.compile(sides)
-        for callers in options.callers:
-            if case.is_contended and callers <= size:
-                continue
+        self.compile(sides, self.callers(case, size))
+        for callers in self.callers(case, size):
             self.warm_up(sides, callers, self.server.port, options.warm_up_ms or self.language.warm_up_ms)
             loopback, delayed = self.rounds(sides, case, size, options.rounds), None
             if not options.no_latency:

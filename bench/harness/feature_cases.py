@@ -9,7 +9,9 @@ DAY_MS = 86_400_000
 # No caller gets near this limit, so every refusal is an error.
 TOKENS = 100_000_000
 # A semaphore that is not meant to be full has this many free permits, which limits the number of callers.
-FREE_PERMITS = 100
+FREE_PERMITS = 256
+# By default, a row is skipped if its callers would use more names than this at once. A peer then needs seconds for one call.
+MAX_NAMES_IN_USE = 10_000
 SCRIPT = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end return #KEYS"
 
 

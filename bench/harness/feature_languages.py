@@ -17,6 +17,8 @@ class Language(NamedTuple):
     """How long a worker runs a feature before its first row."""
     warm_up_ms: int = 50
     """How long it runs before every row."""
+    callers: tuple[int, ...] = (1, 32)
+    """The default numbers of concurrent callers."""
 
     def has(self, case: str) -> bool:
         # In the other languages, `lock` already has the shape that the peer has.
@@ -37,6 +39,7 @@ def java(libraries: str, main: str) -> list[str]:
     return ["java", *flags, "-cp", f"{{CACHE}}/env/features-java/classes:{{CACHE}}/env/{libraries}/lib/*", main]
 
 
+EVENT_LOOP_CALLERS = (1, 32, 256)
 PYTHON_PEERS = {
     **dict.fromkeys(["lock", "transaction", "script"], "redis-py"),
     **dict.fromkeys(["multi-lock", "run-once", "run-once-cached"], "redis-py, by hand"),
@@ -57,8 +60,10 @@ JAVA_PEERS = {
 }
 LANGUAGES = {
     "python": Language("Python", "ours-py features-py", python("ours-py", "ours"), python("features-py", "peers"), PYTHON_PEERS),
-    "asyncio": Language("asyncio", "ours-py features-py", python("ours-py", "ours_async"), python("features-py", "peers_async"), PYTHON_PEERS),
-    "node": Language("Node.js", "ours-node features-node", node("ours-node", "ours.js"), node("features-node", "peers.js"), NODE_PEERS, 600, 150),
+    "asyncio": Language("asyncio", "ours-py features-py", python("ours-py", "ours_async"), python("features-py", "peers_async"), PYTHON_PEERS,
+                        callers=EVENT_LOOP_CALLERS),
+    "node": Language("Node.js", "ours-node features-node", node("ours-node", "ours.js"), node("features-node", "peers.js"), NODE_PEERS, 600, 150,
+                     callers=EVENT_LOOP_CALLERS),
     "java": Language("Java", "ours-java features-java", java("ours-java", "Ours"), java("features-java", "Peers"), JAVA_PEERS, 2000, 300),
     "rust": Language("Rust", "ours-rust", ["{CACHE}/bin/bench-ours"], [], {}),
     "c": Language("C", "ours-c features-c", ["{CACHE}/bin/bench-features-c"], [], {}),

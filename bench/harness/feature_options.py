@@ -48,7 +48,7 @@ def parse_options(description: str | None) -> argparse.Namespace:
     add("--languages", type=names_from(LANGUAGES), default="*", help=f"names or patterns, separated by commas: {', '.join(LANGUAGES)}")
     add("--cases", type=names_from(CASES), default="*", help=f"names or patterns, separated by commas: {', '.join(CASES)}")
     add("--sizes", type=sizes, nargs="+", action="extend", default=[], metavar="CASE=N,N", help="other sizes, such as multi-lock=7,150")
-    add("--callers", type=callers, default="1,32", metavar="N,N", help="numbers of concurrent callers (1,32)")
+    add("--callers", type=callers, metavar="N,N", help="numbers of concurrent callers (1,32; for asyncio and Node.js also 256)")
     add("--rounds", type=number, default=6, help="rounds on loopback (6); half as many run with latency")
     add("--turn-ms", type=number, default=40, help="how long each side runs in a round (40)")
     add("--warm-up-ms", type=number, help="how long each side runs before each row; the default depends on the language")

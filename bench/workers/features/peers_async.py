@@ -9,10 +9,14 @@ import redis.asyncio
 from .driver import KEEP_S, TTL_S, AsyncCall, Setup, check, serve_async, url
 from .peers import INFO, rate_of
 
+# Each caller needs a connection, and a pool fails if it has none left.
+MAX_CONNECTIONS = 1000
+
 
 @functools.cache
 def connect(port: int) -> tuple[Any, Any]:
-    return redis.asyncio.Redis.from_url(url(port)), limits.aio.storage.RedisStorage(f"async+{url(port)}", implementation="redispy")
+    storage = limits.aio.storage.RedisStorage(f"async+{url(port)}", implementation="redispy", max_connections=MAX_CONNECTIONS)
+    return redis.asyncio.Redis.from_url(url(port), max_connections=MAX_CONNECTIONS), storage
 
 
 def make_call(setup: Setup, caller: int) -> AsyncCall:
