@@ -115,6 +115,9 @@ export interface LockOptions extends TryLockOptions {
 /** Options of {@link Client.withLock}. */
 export interface WithLockOptions extends LockOptions {}
 
+/** The function of {@link Client.getOrRun} that creates and stores the value. `T` is what `read` returns. */
+export type Make<T> = (lease: Lease) => NoInfer<NonNullable<T>> | PromiseLike<NoInfer<NonNullable<T>>>
+
 /** Options of a call that waits. */
 export interface WaitOptions {
   /** Cancels the wait and leaves nothing locked. */
@@ -216,6 +219,26 @@ export class Client implements AsyncDisposable {
    */
   withLock<T>(name: string, body: (lease: Lease) => T | PromiseLike<T>, options?: WithLockOptions): Promise<T>
   withLock<T>(name: string, options: WithLockOptions | undefined, body: (lease: Lease) => T | PromiseLike<T>): Promise<T>
+
+  /**
+   * Returns what `read` finds. Otherwise one caller of all processes runs `make`, which stores what `read` looks for, and returns it.
+   *
+   * This is single-flight, or request coalescing, for a token refresh, a cache fill or an idempotency key. A hit does not contact the
+   * servers. After a miss, one caller of each client acquires the lock `name`, reads again, and only then runs `make`. When its lease
+   * ends, that client's other callers read together, and one that still misses goes next. No caller gets a value from another's function.
+   *
+   * `signal` and `wait` end only this caller's wait. If `make` rejects with an AbortError, or after `signal` has aborted, the others do
+   * not fail, and the next one runs its `make`.
+   * @param read Returns the value, or null or undefined. It may be called several times, and must see the latest commit: no replica, and no
+   * transaction that began before this call.
+   * @param make Runs as the body of {@link Client.withLock} does, and must commit before it returns. After a crash that precedes its
+   * commit, it runs again.
+   * @throws {SharedFailureError} if this caller has waited for another's `make`, which failed, and `read` still finds nothing.
+   * @throws {QuorlockError} QUORLOCK_INVALID, before `read` is called, if an argument is invalid, and the other errors of
+   * {@link Client.withLock}.
+   */
+  getOrRun<T>(name: string, read: () => T | PromiseLike<T>, make: Make<T>): Promise<NonNullable<T>>
+  getOrRun<T>(name: string, options: LockOptions | undefined, read: () => T | PromiseLike<T>, make: Make<T>): Promise<NonNullable<T>>
 
   /**
    * Acquires all the named locks or none. Callers that list the names in different orders cannot deadlock.
@@ -1378,7 +1401,7 @@ export interface ServerCause {
 
 /** The class of all quorlock errors. Its message, properties and JSON never contain a password or owner token. */
 export class QuorlockError extends Error {
-  private constructor()
+  protected constructor()
 
   readonly name: 'QuorlockError'
   readonly code: QuorlockErrorCode
@@ -1411,6 +1434,14 @@ export class QuorlockError extends Error {
 
   /** Returns the message and all properties except `result`, for `JSON.stringify`. */
   toJSON(): object
+}
+
+/**
+ * The error of a {@link Client.getOrRun} that has waited for the `make` of another caller of the same client, which failed. Its code is
+ * QUORLOCK_CONFLICT, and its `cause` is what that `make` threw, whose message it repeats.
+ */
+export class SharedFailureError extends QuorlockError {
+  private constructor()
 }
 
 /**

@@ -7,7 +7,7 @@ const { FenceGate } = require('./lib/fence.js')
 const { MemoryServer } = require('./lib/memory.js')
 const { Lease } = require('./lib/lease.js')
 const { Lock, Semaphore } = require('./lib/lock.js')
-const { QuorlockError } = require('./lib/error.js')
+const { QuorlockError, SharedFailureError } = require('./lib/error.js')
 const { releaseOnSignal } = require('./lib/process.js')
 const { RateLimit } = require('./lib/rate_limit.js')
 const { RunOnce } = require('./lib/run_once.js')
@@ -16,5 +16,5 @@ const { version } = require('./package.json')
 
 module.exports = {
   Atomic, Client, Election, FenceGate, Lease, Lock, MemoryServer, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
-  releaseOnSignal, ScheduledJob,
+  releaseOnSignal, ScheduledJob, SharedFailureError,
 }

@@ -3,5 +3,5 @@ import quorlock from './index.js'
 
 export const {
   Atomic, Client, Election, FenceGate, Lease, Lock, MemoryServer, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
-  releaseOnSignal, ScheduledJob,
+  releaseOnSignal, ScheduledJob, SharedFailureError,
 } = quorlock

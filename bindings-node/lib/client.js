@@ -8,6 +8,7 @@ const { Election } = require('./election.js')
 const { QuorlockError, invalidSecret, orThrow } = require('./error.js')
 const { USE_URL, explainMissing } = require('./habits.js')
 const { fromRedis } = require('./from_redis.js')
+const { getOrRun } = require('./get_or_run.js')
 const { lockOf, statusOf } = require('./holder.js')
 const { Lease } = require('./lease.js')
 const { Lock, Semaphore } = require('./lock.js')
@@ -64,6 +65,11 @@ class Client {
     } catch (error) {
       return Promise.reject(error)
     }
+  }
+
+  getOrRun(name, options, read, make) {
+    if (typeof options === 'function' && make === undefined) [options, read, make] = [undefined, options, read]
+    return getOrRun(this.#number, this.#claim('lock', [name]), options, read, make)
   }
 
   async acquireAll(names, options) {

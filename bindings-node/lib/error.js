@@ -39,6 +39,14 @@ class QuorlockError extends Error {
 Object.defineProperty(QuorlockError, brand, { value: true })
 Object.defineProperty(QuorlockError.prototype, 'name', { value: 'QuorlockError', writable: true, configurable: true })
 
+// Another caller's `make` has failed while this one waited for it. Documented in ../index.d.ts.
+class SharedFailureError extends QuorlockError {
+  constructor(failure, cause) {
+    super(failure)
+    Object.defineProperty(this, 'cause', { value: cause, writable: true, configurable: true })
+  }
+}
+
 // The same as Node's own functions reject with when their signal aborts (it is not exported there).
 class AbortError extends Error {
   constructor(signal) {
@@ -80,4 +88,4 @@ function shown(value) {
   return typeof value === 'object' && value !== null ? 'an object' : String(value)
 }
 
-module.exports = { QuorlockError, AbortError, invalid, invalidSecret, orThrow }
+module.exports = { QuorlockError, SharedFailureError, AbortError, invalid, invalidSecret, orThrow }

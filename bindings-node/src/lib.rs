@@ -14,6 +14,7 @@ mod environment;
 mod error;
 mod events;
 mod fence;
+mod flight;
 mod handles;
 mod inspect;
 mod lease;

@@ -61,8 +61,21 @@ pub fn acquire(
 
 /// Returns the failure if [`acquire`] would refuse this lock.
 #[napi(catch_unwind)]
-pub fn check_lock(client: u32, mode: Mode, name: String, permits: f64, n: f64) -> Option<Failure> {
-    lock(&numbered(client).0, mode, Either::A(name), permits, n, LockOptions::default()).err().map(Into::into)
+pub fn check_lock(
+    client: u32,
+    mode: Mode,
+    name: String,
+    permits: f64,
+    n: f64,
+    ttl: Option<f64>,
+    wait: Option<f64>,
+    renew: Option<bool>,
+    max_hold: Option<f64>,
+    label: Option<String>,
+) -> Option<Failure> {
+    let options = options::lock(ttl, wait, renew, max_hold, label);
+    let lock = options.and_then(|options| lock(&numbered(client).0, mode, Either::A(name), permits, n, options));
+    lock.err().map(Into::into)
 }
 
 fn lock(

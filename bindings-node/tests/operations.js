@@ -87,6 +87,7 @@ const operations = {
   'Client.tryAcquire': { name, options: tryLockOptions },
   'Client.withLock': { name, options: withLockOptions, body },
   'Client.withLock, options last': { name, body, options: { ...withLockOptions, type: 'options | undefined | null' } },
+  'Client.getOrRun': { name, options: lockOptions, read: parameter('function', () => () => null), make: body },
   'Client.acquireAll': { names, options: lockOptions },
   'Client.tryAcquireAll': { names, options: tryLockOptions },
   'Client.withLockAll': { names, options: withLockOptions, body },
@@ -224,7 +225,7 @@ const operations = {
 
 const excused = [
   [/^(Atomic|Election|Lease|Lock|RateLimit|RunOnce|ScheduledJob|Semaphore|Transaction)\.constructor$/, 'it is declared as private'],
-  [/^QuorlockError\./, 'an error has no scope, and a program does not create it'],
+  [/^(Quorlock|SharedFailure)Error\./, 'an error has no scope, and a program does not create it'],
   [/^quorlock\.releaseOnSignal$/, 'it has no argument or handle, and changes the process; process.test.js covers it'],
   [/^Redlock\.(quit|lock|unlock|disposer)$|^redlock\.(Lock|\w+Error)\./, 'it takes no settings; redlock.test.js compares it with redlock'],
   [/^redlock\.Redlock4\./, 'it inherits from Redlock, or calls it'],
