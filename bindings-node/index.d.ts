@@ -578,6 +578,17 @@ export class Lease implements AsyncDisposable {
   readonly signal: AbortSignal
 
   /**
+   * Aborts with an AbortError once somebody waits for the lock, in any process, so that the holder can stop early. The lease stays held.
+   *
+   * Nothing is sent until this is first read. An earlier waiter counts, but `tryAcquire` and `inspect` do not, and neither does a loss: pass
+   * `AbortSignal.any([lease.signal, lease.wanted])` to the work. Waiters that poll, such as those of other libraries, may stay unseen.
+   *
+   * If this client's own waiters would be unseen, as on Redis without pub/sub, it aborts with QUORLOCK_INVALID instead. If that is already
+   * known, reading it throws that error.
+   */
+  readonly wanted: AbortSignal
+
+  /**
    * Throws unless the lease is still held. This makes no network call.
    * @throws {QuorlockError} QUORLOCK_LOST if it was lost, or QUORLOCK_CLOSED if it was released.
    */

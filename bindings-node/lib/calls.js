@@ -151,9 +151,9 @@ function end(owner, lease, begin) {
   return observer.ending ? observer.ending(lease, () => run(owner, begin)) : run(owner, begin)
 }
 
-// A number for a native watch, which calls `onLoss(failure)` once or never.
-function watch(onLoss) {
-  return open.add({ number: 0, settle: (failure) => failure && onLoss(failure) })
+// A number for a native watch, which calls `onEnd(failure, value)` once or never.
+function watch(onEnd) {
+  return open.add({ number: 0, settle: onEnd })
 }
 
 module.exports = { end, observer, offAbort, onAbort, port, run, take, watch }

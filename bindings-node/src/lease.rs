@@ -1,9 +1,9 @@
 //! The lease's handle.
 
 use crate::environment;
-use crate::error::Failure;
+use crate::error::{Failure, or_failure};
 use crate::port::{Call, Port};
-use napi::bindgen_prelude::{ClassInstance, Null};
+use napi::bindgen_prelude::{ClassInstance, Either, Null};
 use napi_derive::napi;
 use quorlock::{Error, ErrorKind, Unit, bridge, duration};
 use std::borrow::Borrow;
@@ -171,6 +171,18 @@ impl Lease {
         let (held, port) = (self.held.clone(), self.port.clone());
         let downgrade = async move { held.lease.downgrade().await };
         self.port.run(call, downgrade, move |lease| Lease::new(lease, port));
+    }
+
+    /// Returns whether the lock is known to have a waiter, and starts watching for one.
+    #[napi(catch_unwind)]
+    pub fn is_wanted(&self) -> Either<bool, Failure> {
+        or_failure(self.held.lease.is_wanted())
+    }
+
+    /// Resolves `call` to true when the lock has a waiter, or to false when the lease ends first. The call does not keep the lease alive.
+    #[napi(catch_unwind)]
+    pub fn watch_wanted(&self, call: f64) {
+        self.port.run(call, self.held.lease.watch_wanted(), |is_wanted| is_wanted);
     }
 
     /// Rejects `call` when the lease is lost, or is collected and not renewed. After a release, resolves it to null when the handle is collected. Call this only

@@ -5,8 +5,9 @@ const { readdirSync, readFileSync } = require('node:fs')
 const { join } = require('node:path')
 const test = require('node:test')
 const { inspect } = require('node:util')
-const { Client, Lease } = require('../index.js')
+const { Client, Lease, QuorlockError } = require('../index.js')
 const { AtomicSteps, Committed } = require('./atomic_steps.js')
+const { GetOrRunSteps } = require('./get_or_run_steps.js')
 const { Testbed, sleep } = require('./helpers.js')
 const { ScheduledSteps } = require('./scheduled_steps.js')
 const { UsesSteps } = require('./uses_steps.js')
@@ -81,6 +82,7 @@ const inRange = (number, range) => {
 class Scenario {
   uses = new UsesSteps()
   scheduled = new ScheduledSteps()
+  getOrRun = new GetOrRunSteps()
   proxies = []
   variables = {}
   clients = {}
@@ -193,6 +195,7 @@ class Scenario {
     if (this.atomic.has(verb)) return this.atomic.call(actor, client, verb, rest)
     if (this.uses.has(verb)) return this.uses.call(actor, client, verb, rest, given)
     if (this.scheduled.has(verb)) return this.scheduled.call(actor, client, verb, rest[0], this.lockOptions(rest.slice(1)))
+    if (this.getOrRun.has(verb)) return this.getOrRun.call(client, verb, rest, (list) => this.lockOptions(list))
     const lease = this.leases[slot]
     switch (verb) {
       case 'acquire':
@@ -237,6 +240,12 @@ class Scenario {
         const lost = new Promise((resolve) => (signal.aborted ? resolve() : signal.addEventListener('abort', resolve)))
         await Promise.race([lost, sleep(Number(rest[0]))])
         return signal.aborted ? lease.lostReason : 'none'
+      }
+      case 'await-wanted': {
+        const { wanted } = lease
+        await sleep(Number(rest[0]), undefined, { signal: wanted }).catch(() => {})
+        if (wanted.reason instanceof QuorlockError) throw wanted.reason
+        return `${wanted.aborted}`
       }
       case 'inspect': {
         const [name, field] = rest

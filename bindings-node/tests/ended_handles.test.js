@@ -61,6 +61,7 @@ const harmlessOnLease = {
   remaining: () => 0,
   lostReason: ({ lostReason }) => lostReason,
   signal: (_, { signal }) => signal,
+  wanted: (_, { wanted }) => wanted,
   toJSON: ({ name, lostReason }, { fence }) => ({ name, fence, held: false, remaining: 0, lostReason }),
 }
 

@@ -121,6 +121,7 @@ const operations = {
   'Lease.remaining': {},
   'Lease.lostReason': {},
   'Lease.signal': {},
+  'Lease.wanted': {},
   'Lease.ensureHeld': {},
   'Lease.confirm': {},
   'Lease.extend': { ttl: optional(number(600_000)) },
