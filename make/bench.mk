@@ -36,6 +36,11 @@ bench-replicated: setup-redis $(TARGET)/test-python/.$(PROFILE) testbed # compar
 	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare ours-java peers-java
 	$(TARGET)/test-python/bin/python -B bench/replicated.py --cache $(TARGET)/bench-cache
 
+.PHONY: bench-single-flight
+bench-single-flight: setup-redis # compare get_or_run with a lock and a second read by hand, and time a hit, in under 2 minutes after the build
+	BENCH_CACHE=$(TARGET)/bench-cache PROFILE=$(PROFILE) bench/run.sh --prepare ours-py features-py ours-node features-node
+	$(PYTHON) -B bench/single_flight.py --cache $(TARGET)/bench-cache
+
 .PHONY: bench-overload
 bench-overload: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed # check that overloaded locks and rate limits keep their throughput, in 9 minutes (OVERLOAD: see bench/README.md)
 	$(TARGET)/test-python/bin/python -B bench/overload.py $(OVERLOAD)
