@@ -120,6 +120,7 @@ async def acquire_and_use(client, case):
         await lease.extend()
         await lease.confirm()
         await lease.wait_lost(0.001)
+        await lease.wait_wanted(0.001)
     finally:
         await lease.release()
 

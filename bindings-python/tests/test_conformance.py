@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from atomic_steps import AtomicSteps, Committed
 from bed import ROOT, Bed, quoted
+from get_or_run_steps import GetOrRunSteps
 from scheduled_steps import SCHEDULED, ScheduledSteps
 from uses_steps import UsesSteps, lock_of
 
@@ -144,6 +145,7 @@ class Scenario:
         self.atomic = AtomicSteps(bed, kind is quorlock.AsyncClient, finish)
         self.uses = UsesSteps(finish, self.pool)
         self.scheduled = ScheduledSteps(finish, self.pool)
+        self.flights = GetOrRunSteps(finish)
         self.owner = OwnerTask()
 
     def close(self) -> None:
@@ -267,6 +269,10 @@ class Scenario:
             return self.uses.call(client, slot, verb, rest[0], rest[1:], options(rest[1:]))
         if verb in SCHEDULED:
             return self.scheduled.call(client, slot, verb, rest[0], options(rest[1:]))
+        if verb == "get-or-run":
+            return self.flights.get_or_run(client, rest[0], **options(rest[1:]))
+        if verb == "calls":
+            return self.flights.calls(rest[0])
         if verb == "inspect":
             lock = self.finish(client.inspect(rest[0]))
             if rest[1] == "language":
@@ -291,6 +297,8 @@ class Scenario:
         if verb == "await-lost":
             self.finish(lease.wait_lost(int(rest[0]) / 1000))
             return lease.lost_reason or "none"
+        if verb == "await-wanted":
+            return self.finish(lease.wait_wanted(int(rest[0]) / 1000))
         if verb in ("held", "name", "fence", "remaining"):
             return getattr(lease, verb)
         if verb == "names":

@@ -16,6 +16,7 @@ ENDINGS = {form: variables["ENDINGS"] for form, variables in both_forms(endings)
 HARMLESS = {
     "Lease.release": "A second clean-up is common, and it returns False.",
     "Lease.wait_lost": "It returns at once.",
+    "Lease.wait_wanted": "It returns at once.",
 }
 HARMLESS_AFTER_CLOSE = [
     *HARMLESS,

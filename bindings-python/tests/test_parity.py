@@ -25,7 +25,7 @@ VERBS = {
     | {"scheduled", "job_record", "job_metrics", "names", "status", "rate_limit_stats", "get_or_run"},
     quorlock.Lock: {"name", "acquire", "try_acquire"},
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}
-    | {"release", "export", "wait_lost", "names", "downgrade"},
+    | {"release", "export", "wait_lost", "wait_wanted", "names", "downgrade"},
     quorlock.Atomic: {"compare_and_set", "decrement_if_at_least", "increment_if_at_most", "transfer", "transaction"}
     | {"replace", "eval", "fenced_get", "fenced_set", "fenced_update"},
     quorlock.Transaction: {"attempt", "get", "read", "queue"},

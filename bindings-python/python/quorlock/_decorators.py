@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         export: Callable[[], Any]
         downgrade: Callable[[], Any]
         wait_lost: Callable[..., Any]
+        wait_wanted: Callable[..., Any]
 
 
 wraps = functools.wraps
