@@ -163,6 +163,7 @@ ten_thousand_calls() { (flags="$flags -DSLOW" && program completion_queue); }
 forks() { program forks; }
 many_forks() { (flags="$flags -DSLOW" && program forks); }
 abandon() { program abandon; }
+wanted() { program wanted; }
 monitoring() { program monitoring; }
 
 # Every function of the header has a non-blocking form that a test starts, or a reason why it needs none.
@@ -447,7 +448,7 @@ beside() {
 # `make test` runs `fast` and `timing`, and `make test-all` adds `slow` and `leaks`.
 fast() {
     beside scenarios exports header readme api_examples atomic transaction memory request cancel guest daemon forks \
-        loops scopes ending scheduled completion_queue non_blocking abandon monitoring libuv_daemon single_instance
+        loops scopes ending scheduled completion_queue non_blocking abandon wanted monitoring libuv_daemon single_instance
 }
 # These programs have upper bounds on real time (SLACK_MS).
 timing() { beside behaviour uses rate_limit; beside faults process; }

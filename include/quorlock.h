@@ -2644,6 +2644,28 @@ quorlock_status quorlock_lease_release_start(struct quorlock_lease *lease,
                                              struct quorlock_call **call);
 
 /**
+ * Waits until somebody waits for the lease's lock, for up to `timeout_ms` or QUORLOCK_FOREVER. `wanted` receives false if the
+ * timeout expired, or if the lease was released or lost first. The lease stays held, and once it is wanted, it stays wanted.
+ *
+ * Nothing is sent until the first call, which always waits for one check of the servers. After that, a timeout of 0 returns
+ * immediately and sends nothing. Redis announces each waiter, and the other backends are checked twice a second. Waiters that
+ * poll stay unseen, as may those of other libraries and of other MySQL users.
+ *
+ * Returns QUORLOCK_INVALID if this client cannot subscribe to notifications, so that its own waiters would poll, and
+ * QUORLOCK_CLOSED in a forked child.
+ */
+quorlock_status quorlock_lease_wait_wanted(const struct quorlock_lease *lease,
+                                           uint32_t timeout_ms,
+                                           bool *wanted);
+
+/**
+ * Starts a call that ends with QUORLOCK_OK once somebody waits for the lease's lock; see quorlock_lease_wait_wanted. It ends with
+ * QUORLOCK_LOST if the lease is lost first, and with QUORLOCK_CLOSED if it is released or freed first.
+ */
+quorlock_status quorlock_lease_wait_wanted_start(const struct quorlock_lease *lease,
+                                                 struct quorlock_call **call);
+
+/**
  * Expires everything held under `name` on the in-process test backend. `server` is its "memory://NAME" URL or its NAME. Except
  * on a quorum, the leases are lost by the time this returns.
  */

@@ -223,6 +223,12 @@ public:
     }
 
     void ensure_held() const { check(quorlock_lease_ensure_held(get())); }
+    // Returns true once somebody waits for the lock, and false after the timeout or if the lease ends first.
+    bool wait_wanted(duration timeout = forever) const {
+        bool wanted = false;
+        check(quorlock_lease_wait_wanted(get(), detail::ms("timeout", timeout), &wanted));
+        return wanted;
+    }
     void confirm() const { check(quorlock_lease_confirm(get())); }
     void extend(duration ttl) { check(quorlock_lease_extend(get(), detail::ms("ttl", ttl), nullptr)); }
     void release() { check(quorlock_lease_release(get())); }
@@ -239,6 +245,11 @@ public:
     template <class Handler> operation wait_lost_async(Handler handler) const {
         const auto wait = [](auto async, auto reason) { return quorlock_lease_wait_lost(async, QUORLOCK_FOREVER, reason); };
         return start<quorlock_lost_reason>(get(), wait, std::move(handler));
+    }
+    // The handler receives a std::future<bool>, with false if the lease ends before somebody waits for its lock.
+    template <class Handler> operation wait_wanted_async(Handler handler) const {
+        const auto wait = [](auto async, auto wanted) { return quorlock_lease_wait_wanted(async, QUORLOCK_FOREVER, wanted); };
+        return start<bool>(get(), wait, std::move(handler));
     }
 
 private:

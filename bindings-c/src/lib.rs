@@ -51,4 +51,5 @@ mod status;
 mod transaction;
 mod value;
 mod version;
+mod wanted;
 mod within;

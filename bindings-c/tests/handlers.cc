@@ -39,6 +39,16 @@ static void a_handler_can_replace_its_own_operation(const quorlock::client &clie
     CHECK(!operations[0].pending());
 }
 
+static void a_waiter_reaches_the_handler_of_a_holder(const quorlock::client &client) {
+    auto lease = client.acquire("wanted");
+    CHECK(!lease.wait_wanted(0s));
+    bool is_wanted = false;
+    auto wanted = lease.wait_wanted_async([&](std::future<bool> result) { is_wanted = result.get(); });
+    auto waiter = client.acquire_async("wanted", {}, [](auto) { CHECK(false); });
+    run_until(client, [&] { return is_wanted; });
+    CHECK(lease.wait_wanted() && lease.held());
+}
+
 static void errors_and_losses_reach_the_handlers(const quorlock::client &client) {
     auto lease = client.acquire("held");
     int seen = 0;
@@ -81,6 +91,7 @@ int main(int, char **argv) {
     options.server_timeout_ms = 10000;
     const quorlock::client client(argv[1], &options);
     a_handler_can_replace_its_own_operation(client);
+    a_waiter_reaches_the_handler_of_a_holder(client);
     errors_and_losses_reach_the_handlers(client);
     a_lease_that_no_handler_takes_is_released(client);
     an_abandoned_lease_stays_listed(client);

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 33] = [
+const SOURCES: [&str; 34] = [
     "error.rs",
     "options.rs",
     "credentials.rs",
@@ -34,6 +34,7 @@ const SOURCES: [&str; 33] = [
     "completion.rs",
     "call.rs",
     "start.rs",
+    "wanted.rs",
     "memory.rs",
     "stats.rs",
     "signals.rs",

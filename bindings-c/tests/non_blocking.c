@@ -82,6 +82,9 @@ static void lease_operations_do_not_block(void) {
     CHECK(remaining_ms > 60000);
     COMPLETES(OK, quorlock_lease_wait_lost(ASYNC(lease, lease), 1, &reason));
     CHECK(reason == QUORLOCK_REASON_NONE);
+    bool is_wanted = true;
+    COMPLETES(OK, quorlock_lease_wait_wanted(ASYNC(lease, lease), 1, &is_wanted));
+    CHECK(!is_wanted);
     COMPLETES(OK, quorlock_lease_export(ASYNC(lease, lease), exported, sizeof exported));
     COMPLETES(OK, quorlock_client_adopt(CLIENT, exported, &adopted));
     CHECK(quorlock_lease_fence(adopted) == quorlock_lease_fence(lease));

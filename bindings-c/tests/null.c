@@ -150,6 +150,7 @@ static void null_in_each_place_of_atomic(quorlock_client *client) {
     INVALID_FOR("job", quorlock_run_once_begin_start(NULL, &call));
     INVALID_FOR("rate_limit", quorlock_rate_limit_acquire_start(NULL, 1, 0, &call));
     INVALID_FOR("lease", quorlock_lease_wait_lost_start(NULL, &call));
+    INVALID_FOR("lease", quorlock_lease_wait_wanted_start(NULL, &call));
     INVALID_FOR("lease", quorlock_lease_release_start(NULL, &call));
     INVALID_FOR("call", quorlock_call_fd(NULL, &(int){0}));
     INVALID_FOR("call", quorlock_call_finish(NULL, NULL));
@@ -390,6 +391,10 @@ static void o67_null_in_each_place(void) {
     INVALID_FOR("lease", quorlock_lease_wait_lost(NULL, 0, &reason));
     CHECK(reason == QUORLOCK_REASON_NONE);
     GIVES(OK, quorlock_lease_wait_lost(lease, 0, NULL));
+    bool is_wanted = true;
+    INVALID_FOR("lease", quorlock_lease_wait_wanted(NULL, 0, &is_wanted));
+    CHECK(!is_wanted);
+    INVALID_FOR("wanted", quorlock_lease_wait_wanted(lease, 0, NULL));
     INVALID_FOR("lease", quorlock_lease_on_lost(NULL, ignore_loss, NULL));
     GIVES(OK, quorlock_lease_on_lost(lease, NULL, NULL));
     INVALID_FOR("lease", quorlock_lease_release(NULL));
@@ -509,6 +514,7 @@ static void panic_in_each_body_of_atomic(quorlock_client *client) {
     PANICS(quorlock_run_once_begin_start(NULL, &call) == QUORLOCK_INTERNAL);
     PANICS(quorlock_rate_limit_acquire_start(NULL, 1, 0, &call) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_wait_lost_start(NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_lease_wait_wanted_start(NULL, &call) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_release_start(NULL, &call) == QUORLOCK_INTERNAL);
     PANICS(quorlock_call_fd(NULL, &(int){0}) == QUORLOCK_INTERNAL);
     PANICS(quorlock_call_finish(NULL, NULL) == QUORLOCK_INTERNAL);
@@ -633,6 +639,7 @@ static void o67_panic_in_each_body(void) {
     PANICS(quorlock_lease_confirm(lease) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_extend(lease, 30000, &remaining) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_wait_lost(lease, 0, &reason) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_lease_wait_wanted(lease, 0, NULL) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_on_lost(lease, ignore_loss, NULL) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_release(lease) == QUORLOCK_INTERNAL);
     PANICS(quorlock_set_log(NULL, NULL) == QUORLOCK_INTERNAL);
