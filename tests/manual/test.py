@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from chat_run import chat_run
 from check_manual import MANUAL_CHECKS
 from runner import EXAMPLES, LANGUAGES, PROFILE, PYTHON, ROOT, TARGET, WORK, Bed, Process, prepare, run_tests
 from single_flight import SINGLE_FLIGHT_TESTS
@@ -672,6 +673,7 @@ def main(words: list[str]) -> int:
         api_limiter: ["node"],
         scheduler_singleton: ["python"],
         pool_cap: ["python"],
+        chat_run: ["python"],
         leader_standby: ["node"],
         leader_standby_on_a_quorum: ["node"],
         fenced_service: ["python", "node"],
