@@ -180,6 +180,42 @@ fn behind_a_proxy_only_calls_on_one_key_share_a_request() {
     });
 }
 
+/// Some proxies pass INFO on to one of their shards.
+#[test]
+fn a_server_without_hello_gets_no_request_for_several_hash_tags() {
+    on_event_loop(async || {
+        let server = Server::start();
+        let proxy = server.proxy_without(&["HELLO"]);
+        let (client, names) = (client(proxy.url()), names(|i| format!("order/{}", i % 3)));
+        let requests = until_shared(&server, 5, async || {
+            release_all(&try_all(&client, &names).await.into_iter().flatten().collect::<Vec<_>>()).await;
+        });
+        assert!(requests.await.iter().all(|keys| hash_tags(keys).len() <= 1));
+    });
+}
+
+/// Redis Enterprise looks like one server, but a script's keys must be in one slot.
+#[test]
+fn a_sharded_server_that_claims_to_be_standalone_rejects_only_the_first_lists() {
+    on_event_loop(async || {
+        let cluster = Cluster::start(1, 0, &[]);
+        let (server, proxy) = (&cluster.0[0], cluster.0[0].proxy());
+        proxy.rewrite_replies("_mode:cluster\r\nos:Linux", "_mode:standalone\r\nos:Li");
+        let (client, names) = (client(proxy.url()), names(|i| format!("order/{i}")));
+        let rejections = || server.info("errorstats", "errorstat_CROSSSLOT");
+        for _ in 0..100 {
+            if rejections().is_none() {
+                cycle(&client, &names).await;
+            }
+        }
+        let first = rejections().expect("a list is rejected");
+        for _ in 0..5 {
+            cycle(&client, &names).await;
+        }
+        assert_eq!(rejections(), Some(first));
+    });
+}
+
 #[test]
 fn each_server_of_a_quorum_shares_requests() {
     on_event_loop(async || {

@@ -180,6 +180,9 @@ pub(crate) fn classify_reply(error: &RedisError, returned: bool) -> BackendError
     if let Some(code) = code.filter(|code| !script_aborted && proxy::is_transport_failure(code, detail)) {
         return BackendError::outcome_unknown(format!("a proxy reports \"{code} {detail}\""));
     }
+    // Some sharded services reject the keys of a script with a generic code.
+    let code =
+        if code == Some("ERR") && !script_aborted && detail.contains("same slot") { Some("CROSSSLOT") } else { code };
     let cause = match (code, detail.split_once(' ')) {
         // The caller's script may use a code that is also one of ours, such as NOTAVAILABLE.
         (Some(code), _) if script_aborted && (is_from_our_script(code) || matches!(code, "MOVED" | "ASK")) => {

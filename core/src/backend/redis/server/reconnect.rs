@@ -324,6 +324,7 @@ impl ServerState {
         if (&mut registering).now_or_never().is_none() {
             tasks.push(self.process.executor.spawn(registering));
         }
+        self.may_be_sharded.fetch_or(protocol == ProtocolVersion::RESP2, Ordering::Relaxed);
         self.supervisor.offer(session.clone());
         let (inner, current) = (self.clone(), session.clone());
         tasks.push(self.process.executor.spawn(async move { inner.run_restart_guard(&current).await }));

@@ -49,6 +49,8 @@ pub(super) struct ServerState {
     pub guard: RestartGuard,
     /// The server runs scripts, but only with EVAL.
     pub lacks_evalsha: AtomicBool,
+    /// Whatever its INFO says, the server has behaved like a proxy: it lacks HELLO, or has rejected a list as no Redis server would.
+    pub may_be_sharded: AtomicBool,
     pub process: &'static Process,
     /// Asks the connection task for a health check.
     pub probe: Notify,
@@ -173,6 +175,7 @@ impl ServerState {
             timeouts: Arc::new(AdaptiveTimeout::new(&setup.settings)),
             guard,
             lacks_evalsha: AtomicBool::new(false),
+            may_be_sharded: AtomicBool::new(false),
             probe: Notify::new(),
             demotion: demotion.clone(),
             run_id: Mutex::default(),

@@ -11,7 +11,7 @@ use crate::backend::redis::{errors::connection_lost, gate::Gate, list_reply, rep
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use futures_util::FutureExt;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use tokio::sync::oneshot;
 
 type Caller = oneshot::Sender<Answer>;
@@ -64,7 +64,7 @@ impl ServerState {
         }
         let this = self.this.upgrade().expect("the caller has a reference");
         let (calls, mut callers): (Vec<_>, Vec<_>) = queue.drain(..).map(|it| (it.call, Some(it.answer))).unzip();
-        let layout = self.guard.gate.read(Gate::layout);
+        let layout = self.guard.gate.read(Gate::layout).filter(|_| !self.may_be_sharded.load(Ordering::Relaxed));
         let entries: Vec<_> = calls.iter().map(|call| Entry::new(call, layout)).collect();
         let _runtime = self.process.handle().enter();
         for indexes in list::group(&entries, layout) {
@@ -91,13 +91,27 @@ impl ServerState {
             }
             Ok(Some((reply, session))) => Answer::Reply(reply.value, session.health.replication.clone()),
             Ok(None) => Answer::SendAlone(sending.progress()),
-            // The cause may be one call's alone, such as a key that the user may not use. No take of the list has had an effect.
-            Err(error) if request.count > 1 && !error.maybe_applied => {
-                Answer::SendAlone(Progress { has_failed: error.script_aborted, ..Progress::default() })
-            }
+            Err(error) if request.count > 1 => self.answer_failed_list(&request, error),
             Err(error) => Answer::Failed(error),
         };
         let answers = std::iter::repeat_n(answer, callers.len());
         callers.into_iter().zip(answers).for_each(|(caller, answer)| drop(caller.send(answer)));
+    }
+
+    /// If the server has rejected a list, the cause may be one call's alone, such as a key that the user may not use.
+    fn answer_failed_list(&self, list: &Call, error: BackendError) -> Answer {
+        let is_unknown_reply = error.maybe_applied && !error.code.is_empty();
+        if is_unknown_reply || error.code == "CROSSSLOT" {
+            self.may_be_sharded.store(true, Ordering::Relaxed);
+        }
+        // An aborted script has taken no tokens, but it may have begun to release a lock.
+        if !error.maybe_applied || (is_unknown_reply && !list.at_most_once) {
+            return Answer::SendAlone(Progress {
+                was_sent: error.maybe_applied,
+                has_failed: error.script_aborted,
+                ..Progress::default()
+            });
+        }
+        Answer::Failed(error)
     }
 }
