@@ -176,6 +176,7 @@ def links(_: str) -> None:
 SEARCH_TERMS = {
     "backends.md": ["high availability"],
     "cache-stampede.md": ["cache stampede"],
+    "chat-runs.md": ["chat run"],
     "concepts.md": ["thread-safe"],
     "connecting.md": ["authentication", "credentials", "reconnect"],
     "deployment.md": ["graceful shutdown"],
