@@ -6,12 +6,16 @@ use quorlock::bridge::{self, Completions, camel_case_options};
 use quorlock::log::{self, Event, Level};
 use std::future::poll_fn;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 /// Bounds what Java must allocate for one batch.
 const MAX_BATCH: usize = 256;
 
 static READER: AtomicWaker = AtomicWaker::new();
+
+/// Whether the logger wanted INFO events at the last call of a job.
+static LOGS_SKIPS: AtomicBool = AtomicBool::new(true);
 
 /// The encoded events. Each stays until Java has handled it, which can fail while its heap is full.
 static QUEUE: LazyLock<Completions<Vec<u8>>> = LazyLock::new(|| {
@@ -51,7 +55,15 @@ pub fn forward_logs(debug: bool) {
     log::set_nonblocking_hook(if debug { Level::Debug } else { Level::Info }, Box::new(push_log));
 }
 
+/// Sets whether a job's stored result is logged. That event passes two threads, which costs more than reading the result.
+pub fn log_skips(wanted: bool) {
+    LOGS_SKIPS.store(wanted, Ordering::Relaxed);
+}
+
 fn push_log(event: &Event) {
+    if event.id == log::JOB_SKIPPED && !LOGS_SKIPS.load(Ordering::Relaxed) {
+        return;
+    }
     let level = match event.level {
         Level::Debug => "DEBUG",
         Level::Info => "INFO",

@@ -2,8 +2,8 @@
 
 use crate::args::Args;
 use crate::calls::{Work, work};
-use crate::lease;
 use crate::value::{Value, list};
+use crate::{events, lease};
 use quorlock::{Begun, Client, Given, JobResult, Result, RunOnce, RunOnceOptions};
 
 fn job(args: &mut Args) -> Result<RunOnce> {
@@ -24,6 +24,7 @@ fn stored(result: JobResult) -> Value {
 pub fn begin(args: &mut Args) -> Result<Work> {
     let job = job(args)?.inside(args.blocks.clone());
     let job = lease::nest(args, job, RunOnce::within)?;
+    events::log_skips(args.get("logsInfo")?);
     work(async move {
         Ok(match job.begin().await? {
             Begun::Ours(lease) => list![true, lease::register(lease)],

@@ -11,7 +11,7 @@ use tracing::field::{Field, Visit};
 use tracing::subscriber::Interest;
 use tracing::{Metadata, span};
 
-pub use crate::runtime::events::{LEASE_DROPPED, LOCK_BROKEN};
+pub use crate::runtime::events::{JOB_SKIPPED, LEASE_DROPPED, LOCK_BROKEN};
 
 /// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -27,10 +27,12 @@ pub(crate) static HOOK_IS_NONBLOCKING: AtomicBool = AtomicBool::new(false);
 pub const LEASE_DROPPED: &str = "lease_dropped";
 /// The ID of the warning that this client has broken a lock.
 pub const LOCK_BROKEN: &str = "lock_broken";
+/// The ID of the event for each call of a run-once job that finds a stored result.
+pub const JOB_SKIPPED: &str = "job_skipped";
 
 /// Logs an event with the target `quorlock`. Fields are written as for `tracing`: `name`, `%name`, `name = value` or `name = %value`.
 ///
-/// A warning that a binding must recognize starts with `@ID`, a constant that becomes the event's name.
+/// An event that a binding must recognize starts with `@ID`, a constant that becomes the event's name.
 ///
 /// A `%` field is recorded as a string, which a subscriber escapes. It prints the message as it is, so that is escaped here.
 macro_rules! event {
@@ -57,7 +59,10 @@ macro_rules! event {
 }
 
 macro_rules! debug { ($($event:tt)+) => { $crate::runtime::events::event!((DEBUG) [] [] $($event)+) } }
-macro_rules! info { ($($event:tt)+) => { $crate::runtime::events::event!((INFO) [] [] $($event)+) } }
+macro_rules! info {
+    (@$id:path, $($event:tt)+) => { $crate::runtime::events::event!((INFO $id) [] [] $($event)+) };
+    ($($event:tt)+) => { $crate::runtime::events::event!((INFO) [] [] $($event)+) };
+}
 macro_rules! warning {
     (@$id:path, $($event:tt)+) => { $crate::runtime::events::event!((WARN $id) [] [] $($event)+) };
     ($($event:tt)+) => { $crate::runtime::events::event!((WARN) [] [] $($event)+) };

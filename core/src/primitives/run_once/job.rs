@@ -140,6 +140,7 @@ impl RunOnce {
         let begun = self.run_on_executor(start).await?;
         if matches!(begun, Begun::Done(_)) {
             events::info!(
+                @events::JOB_SKIPPED,
                 name = self.name(),
                 "skipping a job that has already run; it can run again when its stored result expires"
             );

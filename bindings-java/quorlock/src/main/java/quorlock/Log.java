@@ -23,6 +23,10 @@ final class Log {
         Native.call("events.forwardLogs", LOGGER.isLoggable(System.Logger.Level.DEBUG));
     }
 
+    static boolean wantsInfo() {
+        return LOGGER.isLoggable(System.Logger.Level.INFO);
+    }
+
     /** Logs a warning of the Java half, which may contain a lock's name. */
     static void warn(String message) {
         write(System.Logger.Level.WARNING, Native.call("events.oneLine", message).string());

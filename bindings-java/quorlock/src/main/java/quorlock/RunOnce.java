@@ -183,7 +183,7 @@ public final class RunOnce extends LockOptions<RunOnce> {
             Fields fields = result.fields();
             return fields.bool() ? new Started(new Lease(client, fields)) : Result.read(fields);
         };
-        return new Call<>("runOnce.begin", convert, arguments(), within).discardBy(begun -> {
+        return new Call<>("runOnce.begin", convert, arguments(), within, Log.wantsInfo()).discardBy(begun -> {
             if (begun instanceof Started started) {
                 started.lease.discard();
             }

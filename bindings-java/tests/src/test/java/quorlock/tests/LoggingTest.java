@@ -75,6 +75,24 @@ class LoggingTest extends ServerTest {
     }
 
     @Test
+    void aStoredResultIsLoggedByTheLevelAtItsCall() throws InterruptedException {
+        BlockingQueue<String> lines = new LinkedBlockingQueue<>();
+        Logger logger = Logger.getLogger("quorlock");
+        logger.setFilter(record -> record.getMessage().startsWith("skipping a job") && lines.add(record.getMessage()));
+        try {
+            for (String name : List.of("quiet", "logged")) {
+                logger.setLevel(name.equals("quiet") ? Level.WARNING : Level.INFO);
+                client.runOnce(name, TTL).run(_ -> {});
+                client.runOnce(name, TTL).run(_ -> {});
+            }
+            assertTrue(lines.take().endsWith("name=logged"));
+        } finally {
+            logger.setLevel(null);
+            logger.setFilter(null);
+        }
+    }
+
+    @Test
     void theFirstClientWarnsOfAnUnreadablePasswordFile() throws Exception {
         try (Jvm jvm = Jvm.run(List.of(), UnreadablePassword.class)) {
             String output = jvm.awaitExit(0);
