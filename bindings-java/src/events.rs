@@ -5,8 +5,8 @@ use futures_util::task::AtomicWaker;
 use quorlock::bridge::{self, Completions, camel_case_options};
 use quorlock::log::{self, Event, Level};
 use std::future::poll_fn;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 
 /// Bounds what Java must allocate for one batch.
@@ -18,7 +18,7 @@ static READER: AtomicWaker = AtomicWaker::new();
 static LOGS_SKIPS: AtomicBool = AtomicBool::new(true);
 
 /// The encoded events. Each stays until Java has handled it, which can fail while its heap is full.
-static QUEUE: LazyLock<Completions<Vec<u8>>> = LazyLock::new(|| {
+static QUEUE: LazyLock<Completions<Arc<Vec<u8>>>> = LazyLock::new(|| {
     Completions::with_wake_hook(|_| {
         READER.wake();
         true
@@ -27,7 +27,7 @@ static QUEUE: LazyLock<Completions<Vec<u8>>> = LazyLock::new(|| {
 
 /// Queues an event: its kind, and then its fields. Any thread may call this.
 pub fn push(event: Value) {
-    QUEUE.push(event.encode());
+    QUEUE.push(Arc::new(event.encode()));
 }
 
 /// Returns whether Java has handled every event.
@@ -47,7 +47,7 @@ pub fn read(next: u64, wait: bool) -> Value {
             if events.is_empty() { Poll::Pending } else { Poll::Ready(()) }
         }));
     }
-    events.into_iter().map(Value::Bytes).collect()
+    events.into_iter().map(Value::Encoded).collect()
 }
 
 /// Queues the core's log events from now on.

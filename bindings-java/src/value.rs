@@ -1,5 +1,6 @@
 //! The values that cross to and from Java, and their encoding: a tag and its big-endian content. `Wire.java` is the other side.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const NULL: u8 = 0;
@@ -24,6 +25,8 @@ pub enum Value {
     MalformedString(String),
     /// The number of a new object, which Java must free.
     Handle(u64),
+    /// The result of [`Value::encode`], which Java receives as the value itself.
+    Encoded(Arc<Vec<u8>>),
 }
 
 /// Builds a [`Value::List`] from values of different types.
@@ -52,15 +55,34 @@ impl Value {
             STRING => Value::String(String::from_utf8(bytes(input)?).ok()?),
             MALFORMED_STRING => Value::MalformedString(String::from_utf8(bytes(input)?).ok()?),
             BYTES => Value::Bytes(bytes(input)?),
-            LIST => Value::List((0..length(input)?).map(|_| Value::read(input)).collect::<Option<_>>()?),
+            LIST => {
+                let count = length(input).filter(|count| *count <= input.len())?;
+                let mut items = Vec::with_capacity(count);
+                for _ in 0..count {
+                    items.push(Value::read(input)?);
+                }
+                Value::List(items)
+            }
             _ => return None,
         })
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut output = Vec::with_capacity(128);
+        let mut output = Vec::with_capacity(self.max_encoded_size());
         self.write(&mut output);
         output
+    }
+
+    fn max_encoded_size(&self) -> usize {
+        const TAG_AND_NUMBER: usize = 9;
+        TAG_AND_NUMBER
+            + match self {
+                Value::Null | Value::Boolean(_) | Value::Long(_) | Value::Double(_) | Value::Handle(_) => 0,
+                Value::String(text) | Value::MalformedString(text) => text.len(),
+                Value::Bytes(bytes) => bytes.len(),
+                Value::Encoded(bytes) => bytes.len(),
+                Value::List(items) => items.iter().map(Value::max_encoded_size).sum(),
+            }
     }
 
     fn write(&self, output: &mut Vec<u8>) {
@@ -78,6 +100,7 @@ impl Value {
             Value::Double(value) => put(DOUBLE, &value.to_be_bytes(), &[]),
             Value::String(text) | Value::MalformedString(text) => put(STRING, &length(text.len()), text.as_bytes()),
             Value::Bytes(bytes) => put(BYTES, &length(bytes.len()), bytes),
+            Value::Encoded(bytes) => output.extend_from_slice(bytes),
             Value::List(items) => {
                 put(LIST, &length(items.len()), &[]);
                 items.iter().for_each(|item| item.write(output));

@@ -136,7 +136,7 @@ final class Dispatcher {
         }
         for (; events.hasNext(); nextEvent++) {
             try {
-                dispatch(new Fields(Wire.decode(events.bytes()), null));
+                dispatch(events.fields());
             } catch (RuntimeException bug) {
                 Log.write(System.Logger.Level.ERROR, "cannot dispatch an event; please report this bug: " + bug);
             }

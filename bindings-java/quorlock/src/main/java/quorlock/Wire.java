@@ -4,7 +4,6 @@ import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
-import java.util.Arrays;
 import java.util.Collection;
 import org.jspecify.annotations.Nullable;
 
@@ -76,9 +75,12 @@ final class Wire {
     }
 
     private static boolean isWellFormed(String text) {
-        for (int i = 0; i < text.length(); i += Character.charCount(text.codePointAt(i))) {
-            if (Character.getType(text.codePointAt(i)) == Character.SURROGATE) {
-                return false;
+        for (int i = 0; i < text.length(); i++) {
+            if (Character.isSurrogate(text.charAt(i))) {
+                if (!Character.isSupplementaryCodePoint(text.codePointAt(i))) {
+                    return false;
+                }
+                i++;
             }
         }
         return true;
@@ -113,7 +115,9 @@ final class Wire {
             case BYTES -> readBytes(input);
             case LIST -> {
                 @Nullable Object[] items = new Object[input.getInt()];
-                Arrays.setAll(items, index -> decode(input));
+                for (int i = 0; i < items.length; i++) {
+                    items[i] = decode(input);
+                }
                 yield items;
             }
             default -> throw new InternalException("unexpected tag " + tag + " from the native library");

@@ -1,8 +1,8 @@
 package quorlock;
 
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.List;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /** Converts the arguments of a Redis command to strings and byte arrays. */
@@ -10,6 +10,10 @@ final class Words {
     private Words() {}
 
     static Object of(String parameter, @Nullable Object word) {
+        return convert(word, () -> parameter);
+    }
+
+    private static Object convert(@Nullable Object word, Supplier<String> parameter) {
         if (word instanceof byte[] bytes) {
             // The source of a replacement may reuse its array before the batch is sent.
             return bytes.clone();
@@ -17,12 +21,14 @@ final class Words {
         if (word instanceof String || word instanceof Number) {
             return word.toString();
         }
-        throw Errors.invalid(parameter, describe(word), "must be a String, a byte[] or a Number");
+        throw Errors.invalid(parameter.get(), describe(word), "must be a String, a byte[] or a Number");
     }
 
     static List<Object> all(String parameter, @Nullable Object @Nullable [] words) {
         List<Object> converted = new ArrayList<>();
-        Arrays.asList(Errors.notNull(parameter, words)).forEach(word -> converted.add(of(parameter + "[" + converted.size() + "]", word)));
+        for (Object word : Errors.notNull(parameter, words)) {
+            converted.add(convert(word, () -> parameter + "[" + converted.size() + "]"));
+        }
         return converted;
     }
 
