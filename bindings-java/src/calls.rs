@@ -1,4 +1,5 @@
 //! Runs the operations that wait. Each reports exactly one result, even if it is cancelled, so Java always learns of a lease.
+//! Only [`ignore`] suppresses that.
 
 use crate::events;
 use crate::handles::locked;
@@ -38,8 +39,10 @@ pub fn start(id: u64, thread: Option<u64>, work: Work) {
     let (work, handle) = abortable(bridge::catch_panic(work));
     locked(&PENDING).insert(id, handle);
     bridge::begin(None, bridge::on_host_thread(thread, work), move |ended| {
-        locked(&PENDING).remove(&id);
-        report(id, ended.unwrap_or_else(|_| Err(Error::new(ErrorKind::Cancelled, "the call was cancelled"))));
+        let is_wanted = locked(&PENDING).remove(&id).is_some();
+        if is_wanted {
+            report(id, ended.unwrap_or_else(|_| Err(Error::new(ErrorKind::Cancelled, "the call was cancelled"))));
+        }
     });
 }
 
@@ -92,6 +95,11 @@ pub fn run(id: u64, invoke: impl FnOnce() -> Result<Value>) -> Option<Value> {
     // A result must not overtake the log events and losses that came before it.
     push_result(id, result);
     None
+}
+
+/// Lets call `id` end without an event. Its result must have no handle.
+pub fn ignore(id: u64) {
+    locked(&PENDING).remove(&id);
 }
 
 /// Drops the future of call `id`, which undoes its work, unless it has completed.

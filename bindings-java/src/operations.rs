@@ -13,6 +13,7 @@ pub fn invoke(mut args: Args) -> Result<Value> {
     Ok(match args.get::<String>("operation")?.as_str() {
         "start" => start(args)?.into(),
         "cancel" => args.get("call").map(calls::cancel)?.into(),
+        "ignore" => args.get("call").map(calls::ignore)?.into(),
         "free" => args.get("handle").map(handles::free)?.into(),
         "discard" => args.get("handle").map(lease::discard)?.into(),
         "version" => quorlock::VERSION.into(),

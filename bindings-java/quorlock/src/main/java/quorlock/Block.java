@@ -11,6 +11,7 @@ final class Block implements AutoCloseable {
     private final Thread thread = Thread.currentThread();
     private final @Nullable Block outer = INNERMOST.get();
     private final long lease;
+    private @Nullable Call<?> watch;
     private boolean lost;
     private boolean closed;
     private boolean interrupted;
@@ -31,7 +32,7 @@ final class Block implements AutoCloseable {
     void enter(Lease held) {
         Native.call("lease.enterBlock", held.handle);
         INNERMOST.set(this);
-        held.watch(reason -> {
+        watch = held.watch(reason -> {
             try {
                 // An interrupt closes the channel that the thread is using, which may block.
                 Threads.CALLBACKS.execute(this::onLoss);
@@ -69,6 +70,10 @@ final class Block implements AutoCloseable {
         INNERMOST.set(outer);
         if (hasInterrupted()) {
             interruptIfOuterIsLost();
+        }
+        // Otherwise the release would end the watch, and its own result would have to follow that event through the dispatcher.
+        if (watch != null) {
+            watch.stopListening();
         }
     }
 

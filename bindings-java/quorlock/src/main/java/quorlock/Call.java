@@ -135,6 +135,12 @@ final class Call<T extends @Nullable Object> {
         send(null, List.of(), receiver);
     }
 
+    /** Ends {@link #listen}. The call continues, but its result wakes no thread. */
+    void stopListening() {
+        Dispatcher.forget(id);
+        Native.call("ignore", id);
+    }
+
     private void send(@Nullable Thread caller, List<Long> blocks, Consumer<@Nullable Object> receiver) {
         Consumer<@Nullable Object> keepingArguments = received -> {
             try {
