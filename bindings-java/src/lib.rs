@@ -15,6 +15,7 @@ mod election;
 mod error;
 mod events;
 mod fence_gate;
+mod flight;
 mod handles;
 mod inspect;
 mod lease;

@@ -8,7 +8,7 @@ use crate::value::{Value, list};
 use quorlock::{Client, Error, Lease, Lock, Result, Semaphore, bridge};
 use std::sync::Arc;
 
-fn lock(args: &mut Args) -> Result<Lock> {
+pub fn lock(args: &mut Args) -> Result<Lock> {
     let (client, options) = (args.object::<Client>()?, args.lock_options()?);
     let lock = match args.get::<String>("kind")?.as_str() {
         "lock" => client.lock_with(args.get::<String>("name")?, options),
@@ -25,7 +25,7 @@ fn semaphore(client: &Client, args: &mut Args) -> Result<Semaphore> {
     client.semaphore(args.get::<String>("name")?, args.get("permits")?)
 }
 
-fn reentrant(args: &mut Args) -> Result<bool> {
+pub fn reentrant(args: &mut Args) -> Result<bool> {
     match args.get("reentrant")? {
         true if args.thread.is_none() => {
             Err(Error::invalid("reentrant", true, "an asynchronous call has no thread as its owner; use within"))
@@ -34,7 +34,7 @@ fn reentrant(args: &mut Args) -> Result<bool> {
     }
 }
 
-fn register(lease: Lease, reentrant: bool) -> Value {
+pub fn register(lease: Lease, reentrant: bool) -> Value {
     if reentrant {
         bridge::make_reentrant(&lease);
     }

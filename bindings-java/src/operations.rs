@@ -3,7 +3,7 @@
 use crate::args::{Args, mismatch};
 use crate::calls::{self, Work};
 use crate::value::{Value, list};
-use crate::{atomic, client, credentials, election, events, fence_gate, handles, inspect, lease, lock};
+use crate::{atomic, client, credentials, election, events, fence_gate, flight, handles, inspect, lease, lock};
 use crate::{rate_limit, run_once, scheduled, sql, stats};
 use quorlock::{Result, bridge};
 
@@ -36,6 +36,9 @@ pub fn invoke(mut args: Args) -> Result<Value> {
         "lease.state" => lease::state(args)?,
         "lease.ensureHeld" => lease::get(args)?.ensure_held()?.into(),
         "lease.enterBlock" => lease::enter_block(args)?.into(),
+        "flight.validate" => flight::validate(args)?.into(),
+        "flight.create" => flight::create(args)?,
+        "flight.fail" => flight::fail(args)?,
         "election.watch" => election::watch(args)?,
         "scheduled.validate" => scheduled::validate(args)?.into(),
         "rateLimit.create" => rate_limit::create(args)?,
@@ -87,6 +90,7 @@ fn prepare(args: &mut Args) -> Result<Work> {
         "lock.acquire" => lock::acquire,
         "lock.tryAcquire" => lock::try_acquire,
         "lock.reenter" => lock::reenter,
+        "flight.next" => flight::next,
         "semaphore.available" => lock::available_permits,
         "semaphore.holders" => lock::permit_holders,
         "lease.release" => lease::release,

@@ -72,7 +72,8 @@ impl Lock {
     }
 
     /// Fails unless this is a valid, exclusive lock on one name.
-    pub(crate) fn check_for_flight(&self) -> Result<()> {
+    #[doc(hidden)]
+    pub fn check_for_flight(&self) -> Result<()> {
         self.resolve_for_flight().map(drop)
     }
 

@@ -23,15 +23,7 @@ final class Errors {
     static QuorlockException read(Fields result) {
         Fields fields = result.fields();
         String kind = fields.string();
-        QuorlockException.Details details = new QuorlockException.Details(
-                fields.string(),
-                (String) fields.next(),
-                (String) fields.next(),
-                fields.list(Errors::readServer),
-                fields.integer(),
-                fields.duration(),
-                fields.optional(it -> it.constant(QuorlockException.Outcome.class)).orElse(null),
-                fields.optional(it -> it.constant(TransactionOutcome.class)).orElse(null));
+        QuorlockException.Details details = readDetails(fields);
         Optional<LostReason> reason = fields.optional(it -> it.constant(LostReason.class));
         return switch (kind) {
             case "LockBusy" -> new LockBusyException(details);
@@ -46,6 +38,25 @@ final class Errors {
             case "Cancelled" -> new CancelledException(details);
             default -> new InternalException(details.message());
         };
+    }
+
+    /** Reads the error with which a flight reports another caller's failure. */
+    static SharedFailureException readShared(Fields result) {
+        Fields fields = result.fields();
+        fields.next(); // The kind.
+        return new SharedFailureException(readDetails(fields));
+    }
+
+    private static QuorlockException.Details readDetails(Fields fields) {
+        return new QuorlockException.Details(
+                fields.string(),
+                (String) fields.next(),
+                (String) fields.next(),
+                fields.list(Errors::readServer),
+                fields.integer(),
+                fields.duration(),
+                fields.optional(it -> it.constant(QuorlockException.Outcome.class)).orElse(null),
+                fields.optional(it -> it.constant(TransactionOutcome.class)).orElse(null));
     }
 
     private static QuorlockException.ServerReport readServer(Fields result) {

@@ -103,6 +103,13 @@ abstract class TransactionTest {
     }
 
     @Nested
+    class GetOrRun extends GetOrRunTest {
+        GetOrRun() {
+            super(first);
+        }
+    }
+
+    @Nested
     class EarlierReads extends EarlierReadsTest {
         EarlierReads() {
             super(first);

@@ -23,6 +23,7 @@ import quorlock.LockLostException;
 import quorlock.LostReason;
 import quorlock.QuorlockException;
 import quorlock.ServerRefusedException;
+import quorlock.SharedFailureException;
 import quorlock.StaleFenceException;
 import quorlock.UnavailableException;
 
@@ -32,8 +33,8 @@ class ApiTest {
     void everyExceptionCanBeCreated() {
         List<QuorlockException> errors = List.of(new CancelledException("m"), new ClosedException("m"), new ConflictException("m"),
                 new DeadlockException("m"), new InternalException("m"), new InvalidArgumentException("m"), new LockBusyException("m"),
-                new LockLostException("m", LostReason.TAKEN), new ServerRefusedException("m"), new StaleFenceException("m", 7),
-                new UnavailableException("m"));
+                new LockLostException("m", LostReason.TAKEN), new ServerRefusedException("m"), new SharedFailureException("m"),
+                new StaleFenceException("m", 7), new UnavailableException("m"));
         assertEquals(withSubclasses(QuorlockException.class).count() - 1, errors.size());
         for (QuorlockException error : errors) {
             assertEquals("m", error.getMessage());

@@ -21,6 +21,7 @@ import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
@@ -28,6 +29,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.LongConsumer;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -44,6 +46,7 @@ import quorlock.JobRun;
 import quorlock.Lease;
 import quorlock.Lock;
 import quorlock.LockLostException;
+import quorlock.Lookup;
 import quorlock.QuorlockException;
 import quorlock.Rate;
 import quorlock.RateLimit;
@@ -397,6 +400,12 @@ class EndedHandleTableTest extends ServerTest {
         }
         if (type == Function.class) {
             return (Function<Object, CompletableFuture<Object>>) any -> completedFuture(null);
+        }
+        if (type == Lookup.class) {
+            return (Lookup<Object, RuntimeException>) Optional::empty;
+        }
+        if (type == Supplier.class) {
+            return (Supplier<Object>) () -> completedFuture(Optional.empty());
         }
         if (type.isEnum()) {
             return type.getEnumConstants()[0];

@@ -18,7 +18,9 @@ import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import quorlock.Atomic;
@@ -169,6 +171,15 @@ final class Operations {
         add("lock, call", c -> {
             Lock lock = c.client.lock(c.busy(c.key));
             c.call(() -> lock.call(lease -> c.work()), () -> lock.callAsync(lease -> c.workAsync()));
+        });
+        add("getOrRun", Writes.ONCE, c -> {
+            Lock lock = c.client.lock(c.busy(c.key));
+            Supplier<Optional<String>> read = () -> {
+                c.step();
+                return Optional.of("done").filter(_ -> c.shared.read("n") > 0);
+            };
+            assertEquals("done", c.call(() -> lock.getOrRun(read::get, _ -> c.job()),
+                    () -> lock.getOrRunAsync(() -> CompletableFuture.completedFuture(read.get()), _ -> c.jobAsync())));
         });
         addBlocking("reentrant", c -> {
             Lock lock = c.client.lock(c.key).reentrant(true);

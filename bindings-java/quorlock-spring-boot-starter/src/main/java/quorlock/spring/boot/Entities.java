@@ -33,15 +33,20 @@ final class Entities {
 
     /** Returns the thread's persistence contexts. With open-in-view, it has one outside a transaction too. */
     static List<HibernateEntities> ofThread(LockedMethod method) {
+        return ofThread(method.toString(), method.isFenced() ? "fenced = true" : null);
+    }
+
+    /** {@code call} describes the caller. If {@code needsHibernate} names a reason, another JPA provider is an error. */
+    static List<HibernateEntities> ofThread(String call, @Nullable String needsHibernate) {
         List<HibernateEntities> found = new ArrayList<>();
         for (Object resource : TransactionSynchronizationManager.getResourceMap().values()) {
             if (HAS_JPA && resource instanceof EntityManagerHolder holder) {
-                HibernateEntities hibernate = HAS_HIBERNATE ? HibernateEntities.of(holder.getEntityManager(), method) : null;
+                HibernateEntities hibernate = HAS_HIBERNATE ? HibernateEntities.of(holder.getEntityManager(), call) : null;
                 if (hibernate != null) {
                     found.add(hibernate);
-                } else if (method.isFenced()) {
+                } else if (needsHibernate != null) {
                     // JPA itself cannot list the loaded entities.
-                    throw new IllegalTransactionStateException(method + " has fenced = true, which supports only Hibernate as the JPA provider");
+                    throw new IllegalTransactionStateException(call + " has " + needsHibernate + ", which supports only Hibernate as the JPA provider");
                 }
             }
         }

@@ -38,7 +38,7 @@ final class EntityUpdate {
 
     private final SessionImplementor session;
     private final SessionImplementor rows;
-    private final LockedMethod method;
+    private final String call;
     private final Object entity;
     private final EntityEntry entry;
     private final EntityPersister persister;
@@ -57,10 +57,10 @@ final class EntityUpdate {
     private record Setters(Consumer<@Nullable Object> now, Consumer<@Nullable Object> loaded) {}
 
     /** {@code rows} is a second session on the same connection. */
-    EntityUpdate(SessionImplementor session, SessionImplementor rows, LockedMethod method, Object entity, EntityEntry entry, boolean readsOldSnapshot) {
+    EntityUpdate(SessionImplementor session, SessionImplementor rows, String call, Object entity, EntityEntry entry, boolean readsOldSnapshot) {
         this.session = session;
         this.rows = rows;
-        this.method = method;
+        this.call = call;
         this.entity = entity;
         this.entry = entry;
         persister = entry.getPersister();
@@ -228,7 +228,7 @@ final class EntityUpdate {
     }
 
     private ConflictException conflict(String reason) {
-        return new ConflictException("cannot run " + method + ": " + reason + ", and the entity was loaded before the lock: retry the whole"
+        return new ConflictException("cannot run " + call + ": " + reason + ", and the entity was loaded before the lock: retry the whole"
                 + " request, or load the entity inside the method, and use existsById or a projection before it."
                 + " After your own bulk update or one-sided association, a retry does not help: before the call, flush the"
                 + " EntityManager if you are in a transaction, clear it, and load your entities again");

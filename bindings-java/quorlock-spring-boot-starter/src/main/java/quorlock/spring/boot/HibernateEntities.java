@@ -22,13 +22,13 @@ import org.jspecify.annotations.Nullable;
 import org.springframework.dao.support.DataAccessUtils;
 import org.springframework.orm.jpa.vendor.HibernateJpaDialect;
 
-/** The entities that a Hibernate 6 or 7 session has loaded before {@code method} got its lock. */
-record HibernateEntities(SessionImplementor session, LockedMethod method) {
+/** The entities that a Hibernate 6 or 7 session has loaded before {@code call} got its lock. */
+record HibernateEntities(SessionImplementor session, String call) {
     private static final int IDS_PER_QUERY = 500;
 
     /** Returns null for another JPA provider. */
-    static @Nullable HibernateEntities of(EntityManager manager, LockedMethod method) {
-        return manager.getDelegate() instanceof Session ? new HibernateEntities(manager.unwrap(SessionImplementor.class), method) : null;
+    static @Nullable HibernateEntities of(EntityManager manager, String call) {
+        return manager.getDelegate() instanceof Session ? new HibernateEntities(manager.unwrap(SessionImplementor.class), call) : null;
     }
 
     /** Leaves out the new entities that are not inserted yet, and the enhanced proxies that have no state yet. */
@@ -63,7 +63,7 @@ record HibernateEntities(SessionImplementor session, LockedMethod method) {
                     .forEach((type, entries) -> prefetch(current, type, entries));
             SessionImplementor rows = current.unwrap(SessionImplementor.class);
             List<Runnable> updates = new ArrayList<>();
-            loaded.forEach(it -> updates.add(new EntityUpdate(session, rows, method, it.getKey(), it.getValue(), readsOldSnapshot).prepare()));
+            loaded.forEach(it -> updates.add(new EntityUpdate(session, rows, call, it.getKey(), it.getValue(), readsOldSnapshot).prepare()));
             updates.forEach(Runnable::run);
         } catch (PersistenceException error) {
             throw DataAccessUtils.translateIfNecessary(error, new HibernateJpaDialect());
