@@ -8,6 +8,7 @@ import io.smallrye.mutiny.Uni;
 import io.vertx.core.Context;
 import io.vertx.core.Vertx;
 import io.vertx.core.internal.ContextInternal;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
@@ -33,13 +34,13 @@ class MutinyTest extends RecipeTest {
     }
 
     @Override
-    <T> CompletableFuture<T> subscribe(Lock lock, Function<Lease, CompletableFuture<T>> work) {
-        return subscribeInRequest(locked(lock, lease -> Uni.createFrom().completionStage(work.apply(lease))));
+    <T> CompletableFuture<T> subscribe(Lock lock, Duration limit, Function<Lease, CompletableFuture<T>> work) {
+        return subscribeInRequest(locked(lock, limit, lease -> Uni.createFrom().completionStage(work.apply(lease))));
     }
 
     @Test
     void theWorkAndWhatFollowsItRunOnTheSubscribersContext() {
-        Uni<List<Context>> contexts = locked(lock, lease -> Uni.createFrom().item(Vertx.currentContext()))
+        Uni<List<Context>> contexts = locked(lock, HOUR, lease -> Uni.createFrom().item(Vertx.currentContext()))
                 .map(ofWork -> List.of(ofWork, Vertx.currentContext()));
         assertEquals(0, client.stats().attempts());
         assertEquals(List.of(request, request), subscribeInRequest(contexts).join());
@@ -47,7 +48,7 @@ class MutinyTest extends RecipeTest {
 
     @Test
     void aSubscriberWithoutAContextFailsBeforeTheAcquire() {
-        assertThrows(NullPointerException.class, () -> locked(lock, lease -> Uni.createFrom().voidItem()).await().indefinitely());
+        assertThrows(NullPointerException.class, () -> locked(lock, HOUR, lease -> Uni.createFrom().voidItem()).await().indefinitely());
         assertEquals(0, client.stats().attempts());
     }
 }

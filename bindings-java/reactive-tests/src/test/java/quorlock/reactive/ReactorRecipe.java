@@ -1,5 +1,6 @@
 package quorlock.reactive;
 
+import java.time.Duration;
 import java.util.function.Function;
 import quorlock.Lease;
 import quorlock.Lock;
@@ -8,8 +9,8 @@ import reactor.core.publisher.Mono;
 final class ReactorRecipe {
     private ReactorRecipe() {}
 
-    static <T> Mono<T> locked(Lock lock, Function<Lease, Mono<T>> work) { // Reactor
+    static <T> Mono<T> locked(Lock lock, Duration limit, Function<Lease, Mono<T>> work) { // Reactor
         return Mono.deferContextual(context ->
-                Mono.fromFuture(lock.callAsync(lease -> work.apply(lease).contextWrite(context).toFuture())));
+                Mono.fromFuture(lock.callAsync(lease -> work.apply(lease).timeout(limit).contextWrite(context).toFuture())));
     }
 }

@@ -34,11 +34,17 @@ import quorlock.testbed.Testbed;
 /** What holds for each of the manual's reactive recipes. */
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 abstract class RecipeTest {
+    static final Duration HOUR = Duration.ofHours(1);
+
     final Client client = Client.builder("memory://" + UUID.randomUUID()).ttl(Duration.ofHours(1)).serverTimeout(Duration.ofMinutes(1)).build();
     final Lock lock = client.lock("stock");
 
     /** Subscribes to the recipe. Cancelling the result cancels the subscription. */
-    abstract <T> CompletableFuture<T> subscribe(Lock lock, Function<Lease, CompletableFuture<T>> work);
+    abstract <T> CompletableFuture<T> subscribe(Lock lock, Duration limit, Function<Lease, CompletableFuture<T>> work);
+
+    private <T> CompletableFuture<T> subscribe(Lock lock, Function<Lease, CompletableFuture<T>> work) {
+        return subscribe(lock, HOUR, work);
+    }
 
     @AfterEach
     final void close() {
@@ -106,6 +112,22 @@ abstract class RecipeTest {
         until("the next subscriber waits", () -> client.inspect("stock").waiters() == 1);
         work.complete("done");
         assertEquals("done", next.join());
+    }
+
+    @Test
+    void theLimitFreesTheLockOfWorkThatHangsEvenIfItsSubscriberHasLeft() {
+        Throwable failure = failureOf(subscribe(lock, Duration.ofMillis(1), lease -> new CompletableFuture<>()));
+        assertEquals("TimeoutException", failure.getClass().getSimpleName());
+        assertFalse(client.inspect("stock").held());
+
+        CompletableFuture<Lease> begun = new CompletableFuture<>();
+        CompletableFuture<String> hanging = subscribe(lock, Duration.ofMillis(200), lease -> {
+            begun.complete(lease);
+            return new CompletableFuture<>();
+        });
+        long fence = begun.join().fence();
+        hanging.cancel(false);
+        assertTrue(lock.call(Lease::fence) > fence);
     }
 
     @Test
