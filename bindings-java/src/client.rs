@@ -8,6 +8,7 @@ use quorlock::{Client, ClientOptions, Result, ServerStatus, bridge};
 use std::time::Duration;
 
 pub fn create(args: &mut Args) -> Result<Value> {
+    bridge::trust_descriptors();
     let urls: Vec<String> = args.get("urls")?;
     let options = ClientOptions {
         ttl: args.get("ttl")?,
