@@ -107,6 +107,17 @@ pub fn await_lost(args: &mut Args) -> Result<Work> {
     })
 }
 
+pub fn await_wanted(args: &mut Args) -> Result<Work> {
+    let (lease, timeout) = (find(args)?, args.get("timeout")?);
+    work(async move { if let Some(lease) = lease { lease.wait_wanted(Some(timeout)).await } else { Ok(false) } })
+}
+
+/// Returns true once the lock is wanted, or false if the lease ends first.
+pub fn watch_wanted(args: &mut Args) -> Result<Work> {
+    let watch = find(args)?.map(|lease| lease.watch_wanted());
+    work(async move { if let Some(watch) = watch { watch.await } else { Ok(false) } })
+}
+
 /// Waits until the lease ends, without keeping it alive. Fails if it is lost.
 pub fn end(args: &mut Args) -> Result<Work> {
     work(get(args)?.end())

@@ -99,6 +99,8 @@ fn prepare(args: &mut Args) -> Result<Work> {
         "lease.export" => lease::export,
         "lease.downgrade" => lease::downgrade,
         "lease.awaitLost" => lease::await_lost,
+        "lease.awaitWanted" => lease::await_wanted,
+        "lease.watchWanted" => lease::watch_wanted,
         "lease.end" => lease::end,
         "election.campaign" => election::campaign,
         "election.nextTerm" => election::next_term,

@@ -64,7 +64,7 @@ class EndedHandleTableTest extends ServerTest {
     /** A second clean-up does nothing, and a wait for the end is over at once. */
     private static final Set<String> HARMLESS = Operations.methods("""
             Client close closeAsync
-            Lease awaitLost close release releaseAsync
+            Lease awaitLost awaitWanted close release releaseAsync wanted
             Sql recordOutcome
             """);
 
@@ -359,8 +359,8 @@ class EndedHandleTableTest extends ServerTest {
         database.setAutoCommit(!method.getName().startsWith("claimFence"));
         try {
             Object result = method.invoke(target, arguments.toArray());
-            // The future of a lease that was released never completes.
-            return result instanceof CompletableFuture<?> future && !method.getName().equals("lost") ? future.get(1, TimeUnit.MINUTES) : result;
+            // The futures of a lease that was released never complete.
+            return result instanceof CompletableFuture<?> future && !method.getName().matches("lost|wanted") ? future.get(1, TimeUnit.MINUTES) : result;
         } catch (InvocationTargetException | ExecutionException failure) {
             throw failure.getCause();
         }

@@ -202,6 +202,16 @@ final class Operations {
                 lease.ensureHeld();
             }
         });
+        add("wanted", c -> {
+            try (Lease lease = c.client.lock(c.key).acquire()) {
+                CompletableFuture<Void> waiter = c.shared.rival.lock(c.key).callAsync(_ -> CompletableFuture.completedFuture(null));
+                try {
+                    c.run(() -> assertTrue(lease.awaitWanted(DAY)), lease::wanted);
+                } finally {
+                    waiter.cancel(false);
+                }
+            }
+        });
         add("downgrade", c -> {
             try (Lease writer = c.client.rwLock(c.key).write().acquire()) {
                 c.hold(c.call(writer::downgrade, writer::downgradeAsync));
