@@ -17,6 +17,7 @@ final class Actors implements AutoCloseable {
     private final Api api;
     private final Map<Character, Actor> actors = new HashMap<>();
     private final Map<String, Lease> leases = new ConcurrentHashMap<>();
+    private final GetOrRunSteps getOrRun = new GetOrRunSteps();
     private final List<Client> clients = new ArrayList<>();
     /** Keeps replaced leases reachable, because a lease that is garbage-collected is no longer renewed. */
     private final Queue<Lease> granted = new ConcurrentLinkedQueue<>();
@@ -43,7 +44,7 @@ final class Actors implements AutoCloseable {
         clients.add(client);
         return new Actor(client, List.of(new LockSteps(), new LeaseSteps(), new ClientSteps(), new ElectionSteps(), new RunOnceSteps(),
                 new ScheduledSteps(), new RateLimitSteps(), new FenceGateSteps(), new AtomicSteps(), new TransactionSteps(deployment),
-                new ReplaceSteps(deployment)));
+                new ReplaceSteps(deployment), getOrRun));
     }
 
     /** Returns the step's call, which any thread may run. This creates the actor's client if necessary. */

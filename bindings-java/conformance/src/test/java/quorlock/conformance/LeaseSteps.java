@@ -12,7 +12,7 @@ final class LeaseSteps implements Step.Handler {
     @Override
     public Set<String> verbs() {
         return Set.of("release", "extend", "confirm", "ensure", "held", "remaining", "fence", "name", "names", "downgrade", "lost",
-                "await-lost", "export");
+                "await-lost", "await-wanted", "export");
     }
 
     @Override
@@ -41,6 +41,11 @@ final class LeaseSteps implements Step.Handler {
                 long ms = Long.parseLong(step.arguments().next());
                 yield describe(api.call(() -> lease.awaitLost(Duration.ofMillis(ms)),
                         () -> lease.lost().thenApply(Optional::of).completeOnTimeout(Optional.empty(), ms, TimeUnit.MILLISECONDS)));
+            }
+            case "await-wanted" -> {
+                long ms = Long.parseLong(step.arguments().next());
+                yield api.call(() -> lease.awaitWanted(Duration.ofMillis(ms)),
+                        () -> lease.wanted().thenApply(_ -> true).completeOnTimeout(false, ms, TimeUnit.MILLISECONDS));
             }
             case "export" -> api.call(lease::export, lease::exportAsync);
             default -> throw step.unknown(step.verb());
