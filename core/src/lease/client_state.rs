@@ -1,7 +1,6 @@
 //! A client's state in one process.
 
 use super::{holding::HeldLock, registry::Registry};
-use crate::quorum::context::Stage;
 use std::{ops::Deref, sync::atomic::Ordering};
 
 /// A client's connections, leases and waiters. It dereferences to its `ClientContext`.
@@ -26,8 +25,6 @@ impl<S: Deref<Target = ClientState>> AcquireGuard<S> {
 impl<S: Deref<Target = ClientState>> Drop for AcquireGuard<S> {
     fn drop(&mut self) {
         self.0.running_acquires.fetch_sub(1, Ordering::SeqCst);
-        if self.0.stage() > Stage::Open {
-            self.0.work_ended.notify_waiters();
-        }
+        self.0.notify_work_ended();
     }
 }

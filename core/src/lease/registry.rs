@@ -6,14 +6,17 @@ use super::closing::left_locks::LeftLocks;
 use super::holding::recheck::RecheckSignal;
 use super::plain_watches::PlainWatches;
 use crate::options::HolderId;
-use crate::quorum::context::ClientContext;
+use crate::quorum::context::{ClientContext, Stage};
 use crate::runtime::{ProcessLocal, sync::Locked, wait_group::WaitGroup};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
+
+/// The value of [`Registry::first_unwatched`] while no lease waits for its watchdog.
+pub(super) const ALL_WATCHED: u64 = u64::MAX;
 
 /// Owns a client's connections, and closes them when it is dropped. Each lease keeps it alive.
 ///
@@ -27,7 +30,7 @@ pub(crate) struct Registry<L> {
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<Leases<L>>,
     pub(super) drain: Mutex<Drain<L>>,
-    /// Notified when a lease is removed, and when an acquire ends during shutdown.
+    /// Notified during shutdown, when a lease is removed or an acquire ends.
     pub(super) work_ended: Notify,
     pub left_locks: Arc<LeftLocks>,
     pub plain_watches: PlainWatches,
@@ -35,6 +38,8 @@ pub(crate) struct Registry<L> {
     pub completions: WaitGroup,
     pub(super) running_acquires: AtomicUsize,
     next_id: AtomicU64,
+    /// The leases from this ID on may get their watchdogs only at the next tick.
+    pub(super) first_unwatched: AtomicU64,
 }
 
 /// What the registry needs to know about a lease.
@@ -47,6 +52,10 @@ struct Leases<L> {
     by_id: BTreeMap<u64, Weak<L>>,
     /// The hashes of each lease's key and token, with its ID. Waiters and late grants look these up, and a scan would delay the renewals.
     by_hash: BTreeSet<(u64, u64)>,
+    /// The leases from this ID on are not in `by_hash` yet. Many end before anybody looks them up.
+    first_unindexed: u64,
+    /// It has a random seed, because the names may come from a program's users.
+    hasher: RandomState,
     /// The IDs of the leases that were released in a transaction that is still open. They stay in `by_id` until it ends.
     in_transaction: BTreeSet<u64>,
 }
@@ -72,6 +81,8 @@ impl<L: Registered> Registry<L> {
             leases: Mutex::new(Leases {
                 by_id: BTreeMap::new(),
                 by_hash: BTreeSet::new(),
+                first_unindexed: 0,
+                hasher: RandomState::new(),
                 in_transaction: BTreeSet::new(),
             }),
             drain: Mutex::new(Drain { leases_by_holder: HashMap::new(), next_lease: 0, closers_leases: Vec::new() }),
@@ -81,6 +92,7 @@ impl<L: Registered> Registry<L> {
             completions: WaitGroup::default(),
             running_acquires: AtomicUsize::new(0),
             next_id: AtomicU64::new(0),
+            first_unwatched: AtomicU64::new(ALL_WATCHED),
         }
     }
 
@@ -91,8 +103,26 @@ impl<L: Registered> Registry<L> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let lease = Arc::new(create(id));
         leases.by_id.insert(id, Arc::downgrade(&lease));
-        leases.by_hash.extend(lease.key_and_token().map(|text| (hash(text), id)));
         lease
+    }
+
+    /// Calls `action` while every lease is in the index.
+    fn with_index<T>(&self, action: impl FnOnce(&mut Leases<L>) -> T) -> T {
+        let mut leases = self.leases.locked();
+        let Leases { by_id, by_hash, first_unindexed, hasher, .. } = &mut *leases;
+        let new: Vec<_> = by_id.range(*first_unindexed..).filter_map(|(_, lease)| lease.upgrade()).collect();
+        for lease in &new {
+            by_hash.extend(lease.key_and_token().map(|text| (hasher.hash_one(text), lease.id())));
+        }
+        *first_unindexed = self.next_lease_id();
+        let result = action(&mut leases);
+        // The last reference to a lease may be in `new`, and its drop may need the map.
+        drop(leases);
+        result
+    }
+
+    pub(super) fn update_index(&self) {
+        self.with_index(|_| ());
     }
 
     /// Returns the ID that the next lease will get.
@@ -106,25 +136,35 @@ impl<L: Registered> Registry<L> {
 
     pub(super) fn unregister(&self, lease: &L) {
         let mut leases = self.leases.locked();
-        for text in lease.key_and_token() {
-            leases.by_hash.remove(&(hash(text), lease.id()));
+        if lease.id() < leases.first_unindexed {
+            for text in lease.key_and_token() {
+                let hash = leases.hasher.hash_one(text);
+                leases.by_hash.remove(&(hash, lease.id()));
+            }
         }
         if !leases.in_transaction.contains(&lease.id()) {
             leases.by_id.remove(&lease.id());
         }
         drop(leases);
-        self.work_ended.notify_waiters();
+        self.notify_work_ended();
+    }
+
+    pub(super) fn notify_work_ended(&self) {
+        if self.stage() > Stage::Open {
+            self.work_ended.notify_waiters();
+        }
     }
 
     /// Makes a lease count as work in progress even after its release.
     pub(super) fn begin_transaction(&self, lease: &L) {
-        self.leases.locked().in_transaction.insert(lease.id());
+        // The end of the transaction reads in the index whether the release is still running.
+        self.with_index(|leases| leases.in_transaction.insert(lease.id()));
     }
 
     pub(super) fn end_transaction(&self, lease: &L) {
         let mut leases = self.leases.locked();
         leases.in_transaction.remove(&lease.id());
-        let is_releasing = leases.by_hash.contains(&(hash(lease.key_and_token()[0]), lease.id()));
+        let is_releasing = leases.by_hash.contains(&(leases.hasher.hash_one(lease.key_and_token()[0]), lease.id()));
         drop(leases);
         if !is_releasing {
             self.unregister(lease);
@@ -142,10 +182,11 @@ impl<L: Registered> Registry<L> {
 
     /// Returns the latest `count` leases that have this key or token.
     pub(crate) fn leases_with(&self, key_or_token: &str, count: usize) -> Vec<Arc<L>> {
-        let (hash, leases) = (hash(key_or_token), self.leases.locked());
-        let latest = leases.by_hash.range((hash, 0)..=(hash, u64::MAX)).rev().take(count);
-        let mut found: Vec<_> = latest.filter_map(|(_, id)| leases.by_id.get(id)?.upgrade()).collect();
-        drop(leases);
+        let mut found: Vec<_> = self.with_index(|leases| {
+            let hash = leases.hasher.hash_one(key_or_token);
+            let latest = leases.by_hash.range((hash, 0)..=(hash, u64::MAX)).rev().take(count);
+            latest.filter_map(|(_, id)| leases.by_id.get(id)?.upgrade()).collect()
+        });
         found.retain(|lease| lease.key_and_token().contains(&key_or_token));
         found
     }
@@ -180,12 +221,6 @@ impl<L: Registered> Registry<L> {
             work_ended.await;
         }
     }
-}
-
-fn hash(key: &str) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(key.as_bytes());
-    hasher.finish()
 }
 
 impl<L> Deref for Registry<L> {

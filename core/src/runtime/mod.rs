@@ -14,6 +14,7 @@ mod entry;
 pub(crate) mod event_loop;
 pub(crate) mod events;
 pub(crate) mod executor;
+mod finish;
 mod fork;
 pub(crate) mod interrupt;
 pub(crate) mod owner_thread;

@@ -43,7 +43,7 @@ impl Lease {
         let due: Vec<_> = self.end_work().filter(|(_, is_due)| *is_due).map(|(lock, _)| Arc::clone(lock)).collect();
         let (is_due, lost) = (!due.is_empty(), self.locks().filter(|lock| lock.lost_while_held().is_some()).last());
         due.iter().for_each(drop_callback);
-        let sent = is_due.then(|| self.lock.client.process.run_to_completion(Box::pin(release_all(due))));
+        let sent = is_due.then(|| self.lock.client.process.finish(Box::pin(release_all(due))));
         let result = OptionFuture::from(sent).await.transpose();
         lost.map_or(result.map(|_| is_due), |lock| Err(lock.lost_error()))
     }
@@ -139,7 +139,7 @@ fn release(lock: &Arc<HeldLock>, is_due: bool) -> impl Future<Output = Result<bo
     let sent = is_due.then(|| {
         drop_callback(lock);
         let (process, lock) = (lock.client.process, Arc::clone(lock));
-        process.run_to_completion(Box::pin(async move { lock.release().await }))
+        process.finish(Box::pin(async move { lock.release().await }))
     });
     async move {
         let result = OptionFuture::from(sent).await.transpose();

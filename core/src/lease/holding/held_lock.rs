@@ -42,6 +42,7 @@ pub(crate) struct HeldLock {
     /// `None` for a single server that has answered every request of the acquire.
     pub(super) quorum: Option<Box<QuorumView>>,
     pub(in crate::lease) callback: Callback,
+    pub(super) has_watchdog: AtomicBool,
     /// What became of the latest fenced transaction, for the lease's errors.
     pub last_transaction: Mutex<Option<TransactionOutcome>>,
     /// [`Process::transaction_steps`] at the grant.
@@ -126,6 +127,7 @@ impl HeldLock {
             sending: tokio::sync::Mutex::default(),
             quorum,
             callback: Callback::default(),
+            has_watchdog: AtomicBool::new(false),
             last_transaction: Mutex::default(),
             transaction_steps: client.process.transaction_steps.load(Ordering::Relaxed),
             forbids_early_release: AtomicBool::new(false),
@@ -162,7 +164,7 @@ impl HeldLock {
         }
         // A release does both later, on the runtime, where waking costs no system call.
         if actions.stopped && actions.ended.is_some() {
-            self.changed.notify_waiters();
+            self.stop_requests();
             if !matches!(actions.custody, Some(Custody::AsIfHeld)) {
                 self.client.unregister(self);
             }
@@ -367,6 +369,12 @@ impl HeldLock {
     pub(in crate::lease) fn add_holder(self: &Arc<Self>, id: HolderId) {
         self.inner.locked().holders.push(id);
         self.client.index_holder(id, self);
+    }
+
+    /// Runs [`HeldLock::run_callback`] in a task of its own.
+    pub(in crate::lease) fn spawn_callback(self: &Arc<Self>) {
+        let lock = self.clone();
+        self.client.process.spawn(async move { lock.run_callback(lock.client.process).await });
     }
 
     /// Runs the callback if the lease was lost, and drops it otherwise. For user code, a callback thread of `process` does either.

@@ -145,11 +145,6 @@ impl HeldLock {
         });
     }
 
-    /// Stops the watchdog of a lease that is being released, and wakes whoever waits for its end.
-    pub(crate) fn stop_requests(&self) {
-        self.changed.notify_waiters();
-    }
-
     /// Makes a delayed release store its token at `key`, so that others can end the delay.
     pub(crate) fn record_release_at(&self, key: &str) {
         self.inner.locked().release_record_key = Some(key.into());

@@ -1,9 +1,10 @@
 //! The watchdog: one task for each held lock, which wakes its state machine and sends the requests that are due.
 //!
-//! Its timer keeps running beside a request, so a loss is signalled on time even if a server stalls.
+//! Its timer keeps running beside a request, so a loss is signalled on time even if a server stalls. Many leases end within one tick of
+//! the ticker, and need no watchdog. So one task of the client waits for that tick, and starts the watchdogs of those that are left.
 
 use super::{held_lock::HeldLock, machine::Event, machine::LeaseState};
-use crate::lease::{client_state::ClientState, grant::Granted};
+use crate::lease::{client_state::ClientState, grant::Granted, registry::ALL_WATCHED};
 use crate::runtime::{Process, events, sys};
 use crate::{backend::keys::Keys, error::ErrorKind, options::LockSettings};
 use futures_util::future::{FutureExt, pending};
@@ -14,7 +15,7 @@ use std::time::Duration;
 const MIN_SLACK: Duration = Duration::from_millis(20);
 
 impl HeldLock {
-    /// Starts a lease and its watchdog from a confirmed grant.
+    /// Starts a lease from a confirmed grant.
     pub(crate) fn start(
         client: &Arc<ClientState>,
         name: &str,
@@ -22,21 +23,51 @@ impl HeldLock {
         settings: &LockSettings,
         granted: Granted,
     ) -> Arc<HeldLock> {
-        let held = HeldLock::register(client, name, keys, settings, granted);
+        let lock = HeldLock::register(client, name, keys, settings, granted);
         watch_suspend(client.process);
-        let lock = held.clone();
-        client.process.spawn(async move {
-            // Many leases end within one tick, and then need no timer.
-            if lock.read(LeaseState::next_timeout) > Some(lock.acquired_at + MIN_SLACK) {
-                lock.until_ended(lock.client.process.next_tick()).await;
-            }
-            if lock.held() {
-                watchdog(&lock).await;
-            }
-            lock.run_callback(lock.client.process).await;
-        });
-        held
+        if lock.read(LeaseState::next_timeout) > Some(lock.acquired_at + MIN_SLACK) {
+            watch_from_next_tick(client, lock.id);
+        } else {
+            lock.start_watchdog();
+        }
+        lock
     }
+
+    /// Starts the watchdog, unless the lock has one.
+    fn start_watchdog(self: &Arc<Self>) {
+        if !self.has_watchdog.swap(true, Ordering::AcqRel) {
+            let lock = self.clone();
+            self.client.process.spawn(async move {
+                watchdog(&lock).await;
+                lock.run_callback(lock.client.process).await;
+            });
+        }
+    }
+
+    /// Wakes the watchdog of a lease that is no longer held, and whoever waits for its end. The loss callback then runs or is dropped.
+    pub(crate) fn stop_requests(self: &Arc<Self>) {
+        self.changed.notify_waiters();
+        if !self.has_watchdog.load(Ordering::Acquire) && self.callback.runs_on().is_some() {
+            self.spawn_callback();
+        }
+    }
+}
+
+/// Starts a watchdog at the next tick for each lease from `first_id` on that is still held then.
+fn watch_from_next_tick(client: &Arc<ClientState>, first_id: u64) {
+    if client.first_unwatched.fetch_min(first_id, Ordering::AcqRel) != ALL_WATCHED {
+        return;
+    }
+    // A client that the program drops meanwhile must close its connections immediately.
+    let (process, client) = (client.process, Arc::downgrade(client));
+    process.spawn(async move {
+        process.next_tick().await;
+        let Some(client) = client.upgrade() else { return };
+        let first_id = client.first_unwatched.swap(ALL_WATCHED, Ordering::AcqRel);
+        client.leases_from(first_id).iter().filter(|lock| lock.held()).for_each(HeldLock::start_watchdog);
+        // Otherwise one lookup might have to index thousands of leases, and would delay the renewals.
+        client.update_index();
+    });
 }
 
 /// Runs until the lease is no longer held.
@@ -75,7 +106,7 @@ async fn watchdog(lock: &Arc<HeldLock>) {
 
 /// Makes every watchdog check its deadline when the machine resumes. Timers stop during suspend, and would report a loss late.
 fn watch_suspend(process: &'static Process) {
-    if !process.watching_suspend.swap(true, Ordering::Relaxed) {
+    if !process.watching_suspend.load(Ordering::Relaxed) && !process.watching_suspend.swap(true, Ordering::Relaxed) {
         process.handle().spawn(sys::watch_suspend(|| process.resumed.notify_waiters()));
     }
 }
