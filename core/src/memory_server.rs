@@ -119,8 +119,11 @@ impl MemoryServer {
     fn delete_keys(&self, matches: impl Fn(&[u8]) -> bool) -> Result<()> {
         let single_server = self.clients()?.into_iter().filter(|client| client.backends.len() == 1);
         // As with a real expiry, holders lose their leases before the lock is free, so that it never has two holders.
-        for lease in single_server.flat_map(|client| client.leases_where(|lease| matches(lease.key().as_bytes()))) {
-            lease.handle(Event::Lose(LostReason::Expired));
+        for lease in single_server.flat_map(|client| client.leases_where(|_| true)) {
+            if let Some(index) = lease.all_keys().position(|keys| matches(keys.lock.as_bytes())) {
+                lease.record_lost_name(index);
+                lease.handle(Event::Lose(LostReason::Expired));
+            }
         }
         self.update(|server| server.keyspace().keys.retain(|key, _| !matches(key)))
     }

@@ -41,7 +41,9 @@ impl Process {
 
 /// Returns the key, the token and the deadline (by [`Machine::now`]) of each lock in `lease`, without side effects.
 pub fn locks(lease: &Lease) -> impl Iterator<Item = (&str, &str, u64)> {
-    lease.locks().map(|held| (held.key(), held.token(), held.validity().deadline.0))
+    lease
+        .locks()
+        .flat_map(|held| held.all_keys().map(|keys| (keys.lock.as_str(), held.token(), held.validity().deadline.0)))
 }
 
 /// Returns the Redis Cluster hash slot of `key`.

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// At most this many locks are checked together, so that other calls do not wait behind them.
+/// At most this many locks are checked together, so that other calls do not wait behind them. A multi-lock is not split.
 const BATCH: usize = 50;
 const TIME_PER_CHECK: Duration = Duration::from_millis(1);
 
@@ -20,12 +20,19 @@ pub(super) async fn check_all(client: Arc<ClientState>, recreate_on: Option<usiz
         server.inspect(|server| server.recreate(grant));
     };
     let leases: Vec<_> = client.leases_where(|lock| lock.held()).iter().map(Arc::downgrade).collect();
-    for batch in leases.chunks(BATCH) {
-        for lock in batch.iter().filter_map(Weak::upgrade) {
-            recreate(lock.grant());
+    let mut checks = 0;
+    for lease in &leases {
+        if let Some(lock) = Weak::upgrade(lease) {
+            (0..lock.name_count()).for_each(|index| recreate(lock.grant_at(index)));
             lock.handle(Event::Recheck);
+            checks += lock.name_count();
         }
-        pause_after(batch.len()).await;
+        if checks >= BATCH {
+            pause_after(std::mem::take(&mut checks)).await;
+        }
+    }
+    if checks > 0 {
+        pause_after(checks).await;
     }
     let watches = &client.plain_watches;
     for batch in watches.ids().chunks(BATCH) {

@@ -45,12 +45,12 @@ pub(crate) struct Registry<L> {
 /// What the registry needs to know about a lease.
 pub(crate) trait Registered {
     fn id(&self) -> u64;
-    fn key_and_token(&self) -> [&str; 2];
+    fn token_and_keys(&self) -> impl Iterator<Item = &str>;
 }
 
 struct Leases<L> {
     by_id: BTreeMap<u64, Weak<L>>,
-    /// The hashes of each lease's key and token, with its ID. Waiters and late grants look these up, and a scan would delay the renewals.
+    /// The hashes of each lease's token and keys, with its ID. Waiters and late grants look these up, and a scan would delay the renewals.
     by_hash: BTreeSet<(u64, u64)>,
     /// The leases from this ID on are not in `by_hash` yet. Many end before anybody looks them up.
     first_unindexed: u64,
@@ -112,7 +112,7 @@ impl<L: Registered> Registry<L> {
         let Leases { by_id, by_hash, first_unindexed, hasher, .. } = &mut *leases;
         let new: Vec<_> = by_id.range(*first_unindexed..).filter_map(|(_, lease)| lease.upgrade()).collect();
         for lease in &new {
-            by_hash.extend(lease.key_and_token().map(|text| (hasher.hash_one(text), lease.id())));
+            by_hash.extend(lease.token_and_keys().map(|text| (hasher.hash_one(text), lease.id())));
         }
         *first_unindexed = self.next_lease_id();
         let result = action(&mut leases);
@@ -137,7 +137,7 @@ impl<L: Registered> Registry<L> {
     pub(super) fn unregister(&self, lease: &L) {
         let mut leases = self.leases.locked();
         if lease.id() < leases.first_unindexed {
-            for text in lease.key_and_token() {
+            for text in lease.token_and_keys() {
                 let hash = leases.hasher.hash_one(text);
                 leases.by_hash.remove(&(hash, lease.id()));
             }
@@ -164,7 +164,8 @@ impl<L: Registered> Registry<L> {
     pub(super) fn end_transaction(&self, lease: &L) {
         let mut leases = self.leases.locked();
         leases.in_transaction.remove(&lease.id());
-        let is_releasing = leases.by_hash.contains(&(leases.hasher.hash_one(lease.key_and_token()[0]), lease.id()));
+        let is_releasing =
+            lease.token_and_keys().any(|text| leases.by_hash.contains(&(leases.hasher.hash_one(text), lease.id())));
         drop(leases);
         if !is_releasing {
             self.unregister(lease);
@@ -187,7 +188,7 @@ impl<L: Registered> Registry<L> {
             let latest = leases.by_hash.range((hash, 0)..=(hash, u64::MAX)).rev().take(count);
             latest.filter_map(|(_, id)| leases.by_id.get(id)?.upgrade()).collect()
         });
-        found.retain(|lease| lease.key_and_token().contains(&key_or_token));
+        found.retain(|lease| lease.token_and_keys().any(|text| text == key_or_token));
         found
     }
 

@@ -3,6 +3,7 @@
 use super::client_state::ClientState;
 use crate::backend::{keys::Keys, request::Release, token};
 use crate::quorum::context::ClientContext;
+use smallvec::SmallVec;
 use std::{sync::Arc, time::Duration};
 
 /// Sends `release` in the background to the servers that `needs` selects, and retries it for about `retry_for`.
@@ -36,10 +37,10 @@ pub(crate) fn remember_release(client: &ClientContext, release: Release, ttl: Du
     backends.for_each(|(_, backend)| backend.remember_release(release, ttl));
 }
 
-/// An owner token that may have been granted a lock. Dropping it rolls that back on every server.
+/// An owner token that may have been granted a lock, or several. Dropping it rolls that back on every server.
 pub(crate) struct TentativeToken {
     client: Arc<ClientState>,
-    keys: Keys,
+    keys: SmallVec<Keys, 1>,
     pub token: String,
     server_ttl: Duration,
     needs_rollback: bool,
@@ -52,7 +53,14 @@ impl TentativeToken {
     }
 
     pub(crate) fn from_token(client: &Arc<ClientState>, keys: &Keys, token: String, server_ttl: Duration) -> Self {
-        Self { client: client.clone(), keys: keys.clone(), token, server_ttl, needs_rollback: true }
+        Self { client: client.clone(), keys: [keys.clone()].into(), token, server_ttl, needs_rollback: true }
+    }
+
+    /// Generates one fresh token for all names of a multi-lock.
+    pub(crate) fn for_all(client: &Arc<ClientState>, locks: &[(String, Keys)], server_ttl: Duration) -> Self {
+        let mut tentative = Self::new(client, &locks[0].1, server_ttl);
+        tentative.keys.extend(locks[1..].iter().map(|(_, keys)| keys.clone()));
+        tentative
     }
 
     /// Returns the token without a rollback, because it was granted nothing or a lease takes it over.
@@ -65,7 +73,7 @@ impl TentativeToken {
 impl Drop for TentativeToken {
     fn drop(&mut self) {
         if self.needs_rollback {
-            roll_back(&self.client, &self.keys, &self.token, self.server_ttl, |_| true);
+            self.keys.iter().for_each(|keys| roll_back(&self.client, keys, &self.token, self.server_ttl, |_| true));
         }
     }
 }

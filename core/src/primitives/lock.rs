@@ -69,11 +69,12 @@ impl Lock {
         if names.is_empty() {
             return Err(Error::invalid("names", "[]", "must contain from 1 to 1000 names"));
         }
-        let lock = Lock::new(handle.clone(), names, options);
-        let (mut locks, _) = lock.resolve()?;
-        locks.sort_by(|(_, a), (_, b)| a.lock.cmp(&b.lock));
-        if let Some(pair) = locks.windows(2).find(|pair| pair[0].1.lock == pair[1].1.lock) {
-            return Err(Error::invalid("names", format_args!("{:?}", pair[1].0), "is given twice"));
+        let lock = Lock::new(handle.clone(), names, options).validated()?;
+        let mut sorted: Vec<_> =
+            lock.names().map(|name| (keys::canonical_name(name, handle.settings()), name)).collect();
+        sorted.sort_by_key(|(canonical, _)| *canonical);
+        if let Some(pair) = sorted.windows(2).find(|pair| pair[0].0 == pair[1].0) {
+            return Err(Error::invalid("names", format_args!("{:?}", pair[1].1), "is given twice"));
         }
         Ok(lock)
     }
@@ -104,6 +105,7 @@ impl Lock {
         Lock { options, ..self.clone() }.validated()
     }
 
+    /// Checks what [`Lock::resolve`] checks, without building the keys.
     pub(crate) fn validated(self) -> Result<Lock> {
         let settings = self.handle.settings();
         self.names().try_for_each(|name| keys::validate_name(name, settings))?;

@@ -1,8 +1,8 @@
 //! Acquires a multi-lock: all of several locks, or none.
 //!
-//! On a single server, or within one cluster slot, one request acquires them if all are free. Otherwise they are acquired one by one, each
-//! through its queue. That happens in key order, so callers that list the names in different orders cannot deadlock. All locks get the
-//! largest of their fences, so that one fencing token covers everything that they protect.
+//! On a single server, or within one cluster slot, one request acquires them if all are free. They then share one token and one
+//! [`HeldLock`]. Otherwise they are acquired one by one, each through its queue. That happens in key order, so callers that list the names
+//! in different orders cannot deadlock. All locks get the largest of their fences, so that one fencing token covers all that they protect.
 //!
 //! The TTL and `max_hold` start at the last grant. Until then the earlier locks are renewed, whatever the options say.
 
@@ -43,12 +43,13 @@ pub(super) async fn acquire(
     let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
     if let [backend] = &client.backends[..]
         && backend.multi_lock(&keys).is_some()
-        && let Some(lease) =
-            within_wait(client, settings, try_acquire_atomically(client, &locks, &keys, settings, wait_deadline))
-                .await
-                .map_err(|error| error.with_name(&locks[0].0))??
     {
-        return Ok(lease);
+        let _in_progress = client.track_acquire();
+        let attempt = try_acquire_atomically(client, &locks, &keys, settings, wait_deadline);
+        let granted = within_wait(client, settings, attempt).await.map_err(|error| error.with_name(&locks[0].0))??;
+        if let Some(granted) = granted {
+            return Ok(Lease::new(HeldLock::start_all(client, locks, settings, granted)));
+        }
     }
     let mut order: Vec<usize> = (0..locks.len()).collect();
     order.sort_by(|&a, &b| locks[a].1.lock.cmp(&locks[b].1.lock));
@@ -125,12 +126,11 @@ async fn try_acquire_atomically(
     keys: &[&str],
     settings: &LockSettings,
     wait_deadline: Option<Instant>,
-) -> Result<Option<Lease>> {
+) -> Result<Option<Granted>> {
     let server_ttl = settings.server_ttl(client.settings.drift);
-    let mut attempts: Vec<_> = locks.iter().map(|(_, keys)| TentativeToken::new(client, keys, server_ttl)).collect();
-    let _in_progress = client.track_acquire();
+    let attempt = TentativeToken::for_all(client, locks, server_ttl);
     let started = client.clock.now();
-    let tokens: Vec<_> = locks.iter().zip(&attempts).map(|((_, keys), attempt)| (keys, &*attempt.token)).collect();
+    let tokens: Vec<_> = locks.iter().map(|(_, keys)| (keys, &*attempt.token)).collect();
     let label = settings.label.as_deref().unwrap_or_default();
     let wait_deadline = wait_deadline.filter(|_| settings.wait != Wait::For(Duration::ZERO));
     let request = AcquireAll { locks: &tokens, ttl: server_ttl, label, new_lease_ttl: settings.ttl, wait_deadline };
@@ -139,7 +139,7 @@ async fn try_acquire_atomically(
         Ok(AcquireAllReply::Granted { fence, held_back }) => (fence, started + held_back),
         Ok(AcquireAllReply::Busy { index, is_held, resent }) => {
             if !resent {
-                attempts.drain(..).for_each(|attempt| drop(attempt.into_token()));
+                attempt.into_token();
             }
             return match locks.get(index) {
                 Some((name, _)) if is_held && settings.wait == Wait::For(Duration::ZERO) => {
@@ -154,7 +154,7 @@ async fn try_acquire_atomically(
         }
         Err(_) => {
             // Release whatever may have been granted first, so that the next attempt does not find it held.
-            drop(attempts);
+            drop(attempt);
             executor::yield_now().await;
             return Ok(None);
         }
@@ -166,11 +166,6 @@ async fn try_acquire_atomically(
     {
         return Ok(None);
     }
-    let mut leases = locks.iter().zip(attempts).map(|((name, keys), attempt)| {
-        let (token, may_hold, present) = (attempt.into_token(), [true].into(), Arc::default());
-        let granted = Granted { pending_replies: None, token, fence, started, deadline, may_hold, present };
-        Lease::new(HeldLock::start(client, name, keys, settings, granted))
-    });
-    let first = leases.next().expect("there is at least one name");
-    Ok(Some(Lease::combine(first, leases.collect())))
+    let (token, may_hold, present) = (attempt.into_token(), [true].into(), Arc::default());
+    Ok(Some(Granted { pending_replies: None, token, fence, started, deadline, may_hold, present }))
 }

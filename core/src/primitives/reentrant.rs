@@ -50,7 +50,7 @@ fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Res
             continue;
         }
         let ended = level.locks().iter().find(|held| !held.held());
-        match (coverage(level.locks(), &wanted), ended) {
+        match (coverage(&level.held_names(), &wanted), ended) {
             (Coverage::Complete, None) => return Ok(Some(index)),
             // A lease that was exported or downgraded has ended without a loss.
             (Coverage::Complete, Some(ended)) if ended.lost_reason().is_some() => return Err(ended.lost_error()),

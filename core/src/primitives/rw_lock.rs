@@ -32,9 +32,7 @@ pub struct RwLock(Lock);
 impl RwLock {
     pub(crate) fn new(handle: &ClientHandle, name: String) -> Result<RwLock> {
         handle.require(Capability::SharedLocks, "a read-write lock")?;
-        let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(Mode::Read);
-        lock.resolve()?;
-        Ok(RwLock(lock))
+        Lock::new(handle.clone(), [name], LockOptions::default()).in_mode(Mode::Read).validated().map(RwLock)
     }
 
     /// Returns a [`Lock`] that acquires shared read access.

@@ -48,8 +48,7 @@ impl Semaphore {
             return Err(Error::invalid("semaphore", format_args!("{name:?}"), reason));
         }
         let mode = Mode::Permits { count: 1, total: permits };
-        let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(mode);
-        lock.resolve()?;
+        let lock = Lock::new(handle.clone(), [name], LockOptions::default()).in_mode(mode).validated()?;
         Ok(Semaphore { lock, permits })
     }
 

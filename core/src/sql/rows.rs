@@ -35,7 +35,7 @@ pub(super) fn ids(lease: &Lease) -> Result<Vec<String>> {
     if lease.ttl() > MAX_TTL {
         return invalid("a fenced transaction needs a ttl of at most 24 h; renewal keeps a lease for longer");
     }
-    let mut ids: Vec<_> = lease.locks().map(|lock| id(&lock.keys().lock)).collect();
+    let mut ids: Vec<_> = lease.held_names().into_iter().map(|(_, keys)| id(&keys.lock)).collect();
     ids.sort();
     Ok(ids)
 }

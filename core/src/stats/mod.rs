@@ -137,9 +137,13 @@ struct Buckets {
 
 impl Buckets {
     fn add(&self, elapsed: Duration) {
+        self.add_many(1, elapsed);
+    }
+
+    fn add_many(&self, count: u64, elapsed: Duration) {
         let us = elapsed.as_micros() as u64;
-        self.counts[Histogram::BOUNDS_MS.partition_point(|bound| bound * 1000 < us)].add(1);
-        self.sum_us.add(us);
+        self.counts[Histogram::BOUNDS_MS.partition_point(|bound| bound * 1000 < us)].add(count);
+        self.sum_us.add(count * us);
     }
 
     fn snapshot(&self) -> Histogram {
@@ -155,13 +159,13 @@ impl Counters {
         AcquireGuard { counters: self, elapsed, outcome: &self.cancelled }
     }
 
-    pub(crate) fn record_grant(&self) {
-        self.granted.add(1);
+    pub(crate) fn record_grants(&self, locks: usize) {
+        self.granted.add(locks as u64);
     }
 
-    /// Counts a lease that is no longer held. After a release, its outcome is counted when the servers have replied.
-    pub(crate) fn record_hold(&self, duration: Duration) {
-        self.hold.add(duration);
+    /// Counts locks that are no longer held. After a release, their outcome is counted when the servers have replied.
+    pub(crate) fn record_holds(&self, locks: usize, duration: Duration) {
+        self.hold.add_many(locks as u64, duration);
     }
 
     pub(crate) fn lost(&self, reason: LostReason) -> &Counter {

@@ -118,6 +118,44 @@ fn losing_one_lock_ends_the_lease() {
 }
 
 #[test]
+fn every_name_is_renewed_and_the_loss_names_the_one_that_is_missing() {
+    let servers = [Server::start()];
+    run(async {
+        let client = async_client_of(&servers);
+        let lease = all(&client, &["a", "b", "c"]).acquire().await.unwrap();
+        assert_eq!(client.stats().holding, 3);
+        lease.extend(Some(ms(600_000))).await.unwrap();
+        assert!(["lock:{a}", "lock:{b}", "lock:{c}"].iter().all(|key| servers[0].pttl(key) > 300_000));
+        servers[0].cmd(&["DEL", "lock:{b}"]);
+        assert_eq!(lease.confirm().await.unwrap_err().name(), Some("b"));
+        servers[0].cmd(&["DEL", "lock:{a}"]);
+        assert_eq!(lease.release().await.unwrap_err().name(), Some("b"), "the first loss explains the end");
+        assert!(!servers[0].exists("lock:{c}"));
+        assert_eq!((client.stats().holding, client.stats().lost.taken), (0, 3));
+    });
+}
+
+#[test]
+fn a_borrowed_lease_stands_for_only_its_own_names_of_a_multi_lock() {
+    let servers = [Server::start()];
+    run(async {
+        let client = async_client_of(&servers);
+        let kept = all(&client, &["a", "b"]).acquire().await.unwrap();
+        let other = client.lock("c").acquire().await.unwrap();
+        let borrowed = all(&client, &["c", "b"]).borrow_from(&[&kept, &other]).await.unwrap();
+        assert_eq!(borrowed.names().collect::<Vec<_>>(), ["c", "b"]);
+        assert_eq!(client.inspect("b").await.unwrap().fence, Some(other.fence()));
+        let lenders = |name: &str| client.lock(name).find_lenders(&[&kept], &[&borrowed]).unwrap().0;
+        assert_eq!((lenders("a"), lenders("b")), (vec![0], vec![]));
+        kept.confirm().await.unwrap();
+        kept.release().await.unwrap();
+        assert!(servers[0].exists("lock:{b}"));
+        borrowed.release().await.unwrap();
+        assert!(!servers[0].exists("lock:{a}") && !servers[0].exists("lock:{b}"));
+    });
+}
+
+#[test]
 fn callers_with_different_name_orders_never_deadlock() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
@@ -229,6 +267,21 @@ fn the_acquire_starts_over_if_one_lock_is_lost_while_it_waits_for_another() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    fn a_lock_that_was_extended_stays_taken_when_another_expires() {
+        let servers = [Server::start()];
+        run(async {
+            let client = async_client_of(&servers);
+            let lease = all(&client, &["a", "b"]).ttl(ms(5000)).renew(false).acquire().await.unwrap();
+            servers[0].cmd(&["ACL", "SETUSER", "default", "resetkeys", "~lock:{a}*", "~lock:client*"]);
+            assert_eq!(lease.extend(Some(ms(600_000))).await.unwrap_err().name(), Some("b"));
+            assert_eq!(lease.lost().await, LostReason::Expired);
+            assert_eq!(client.lock("a").wait(ms(500)).acquire().await.unwrap_err().kind(), ErrorKind::Busy);
+            assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Lost);
+            eventually("the release frees it", || !servers[0].exists("lock:{a}"));
+        });
+    }
 
     #[test]
     fn the_ttl_and_max_hold_start_at_the_last_grant() {

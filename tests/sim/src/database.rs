@@ -149,11 +149,11 @@ impl World {
                 connection: id,
                 script,
                 name: name_of(key),
-                token: self.token(token.as_bytes()),
+                token: self.token(name_of(key), token.as_bytes()),
                 reply: Reply::Int(reply[0]),
                 before,
                 after: self.database_lock(node, key),
-                notified: notifications.iter().map(|(waiter, _)| self.token(waiter.as_bytes())).collect(),
+                notified: notifications.iter().map(|(waiter, _)| self.token(name_of(key), waiter.as_bytes())).collect(),
                 subscribed: listeners.iter().any(|(_, client)| token.starts_with(client)),
                 deposed: !self.is_primary(node),
             };
@@ -166,7 +166,7 @@ impl World {
         let (table, clock) = (Table::load(self.nodes[node].keyspace(), key), self.nodes[node].clock);
         let mut lock = Lock { fence: table.fence as u64, ..Lock::default() };
         for row in table.rows.iter().filter(|row| row.ends > table.now) {
-            let token = self.token(row.token.as_bytes());
+            let token = self.token(name_of(key), row.token.as_bytes());
             if row.fence == 0 {
                 lock.queue.push(token)
             } else {

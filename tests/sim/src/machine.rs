@@ -185,7 +185,7 @@ impl World {
             }
         }
         for (call, name, token, until) in changed {
-            let token = self.token(token.as_bytes());
+            let token = self.token(name, token.as_bytes());
             self.record_event(Event::Valid { call, name, token, until });
         }
     }

@@ -333,7 +333,10 @@ impl World {
                 .flat_map(|(_, text)| text.split(|byte| *byte == b' ').nth(1))
                 .map(<[u8]>::to_vec)
                 .collect();
-            let (notified, token) = (notified.iter().map(|token| self.token(token)).collect(), self.token(token));
+            let (notified, token) = (
+                notified.iter().map(|token| self.token(name_of(key), token)).collect(),
+                self.token(name_of(key), token),
+            );
             let (name, after, deposed) = (name_of(key), self.lock(node, key), !self.is_primary(node));
             let run = ScriptRun {
                 node,
@@ -393,13 +396,14 @@ impl World {
             };
             // The additional permits of a holder have a + in their names.
             let holders = holders.iter().filter(|(token, end)| *end > reading && !token.contains(&b'+'));
-            lock.holders = holders.map(|(token, end)| (self.token(token), clock.true_time_of(*end))).collect();
+            lock.holders =
+                holders.map(|(token, end)| (self.token(name_of(key), token), clock.true_time_of(*end))).collect();
         }
         if let Some(Entry { content: Content::Text(fence), .. }) = fence {
             lock.fence = number(&fence);
         }
         if let Some(Entry { content: Content::Sorted(queue), .. }) = queue {
-            lock.queue = by_score(&queue).iter().map(|(token, _)| self.token(token)).collect();
+            lock.queue = by_score(&queue).iter().map(|(token, _)| self.token(name_of(key), token)).collect();
         }
         lock
     }

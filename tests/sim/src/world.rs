@@ -4,7 +4,7 @@ use crate::clock::{SECOND, Us, now, sleep};
 use crate::cluster::Slots;
 use crate::data_loss::Losses;
 use crate::faults::Fault;
-use crate::history::{Event, Guarantee, History, Token};
+use crate::history::{Event, Guarantee, History, Name, Token};
 use crate::machine::Machine;
 use crate::names::Names;
 use crate::network::Connection;
@@ -40,7 +40,7 @@ pub struct World {
     pub history: History,
     /// How often each kind of event has happened.
     pub counts: BTreeMap<String, u64>,
-    tokens: BTreeMap<Bytes, Token>,
+    tokens: BTreeMap<(Name, Bytes), Token>,
     show: bool,
 }
 
@@ -141,8 +141,9 @@ impl World {
         self.record_event(Event::Excuse { of, until: now() + time });
     }
 
-    pub fn token(&mut self, text: &[u8]) -> Token {
+    /// The locks of a multi-lock may have the same token, but each gets its own number, so that they are checked separately.
+    pub fn token(&mut self, name: Name, text: &[u8]) -> Token {
         let next = self.tokens.len();
-        self.tokens.get(text).copied().unwrap_or_else(|| *self.tokens.entry(text.to_vec()).or_insert(next))
+        *self.tokens.entry((name, text.to_vec())).or_insert(next)
     }
 }

@@ -9,7 +9,7 @@ use crate::quorum::{ballot::Ballot, context::ClientContext};
 use crate::runtime::clock::{Clock, Moment};
 use crate::runtime::owner_thread::{OwnerThread, TaskBodies};
 use crate::runtime::{PerProcess, Process, ProcessLocal, ShutdownCause, ShutdownHook, sync::Locked};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,7 +30,8 @@ impl Default for Reconnecting {
 
 /// What the end of the process needs to release a lock without its lease.
 pub(in crate::lease) struct ExitRelease {
-    pub keys: Keys,
+    /// The keys of each name.
+    pub keys: Vec<Keys>,
     pub token: Box<str>,
     /// How long the lock stays taken after the process has ended.
     pub delay: ReleaseDelay,
@@ -46,10 +47,13 @@ impl ExitRelease {
             ShutdownCause::Exit => Duration::ZERO,
             ShutdownCause::Signal { dead_by } => dead_by.since(now),
         };
-        let release =
-            Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.delay.at(now) + until_dead };
-        let mut ballot = Ballot::send(context, |backend| backend.release(release, None), |_| true);
-        while ballot.next().await {}
+        let (token, delay) = (self.token.as_bytes(), self.delay.at(now) + until_dead);
+        let release = |keys| async move {
+            let mut ballot =
+                Ballot::send(context, |backend| backend.release(Release { keys, token, delay }, None), |_| true);
+            while ballot.next().await {}
+        };
+        join_all(self.keys.iter().map(release)).await;
     }
 }
 

@@ -7,6 +7,15 @@ use crate::lease::holding::HeldLock;
 use futures_util::future::{BoxFuture, FutureExt, join_all};
 use std::sync::Arc;
 
+/// One name of a held lock, as its lender has acquired it.
+struct Loan<'a> {
+    lock: &'a Arc<HeldLock>,
+    name: &'a str,
+    keys: &'a Keys,
+    /// A new level that keeps the lock held.
+    support: Arc<Level>,
+}
+
 impl Lease {
     /// For bindings: returns another level of this lease, which keeps its locks held after this one is released.
     /// Returns `None` if this lease is no longer held.
@@ -31,23 +40,28 @@ impl Lease {
     /// Creates a lease on the `wanted` locks, each of which one of the `lenders` holds.
     pub(crate) fn borrow(lenders: &[&Lease], wanted: &[(String, Keys)]) -> Result<Lease> {
         lenders.iter().try_for_each(|lender| lender.ensure_held())?;
-        let (mut locks, mut supports) = (Vec::new(), Vec::new());
+        let (mut locks, mut names, mut supports) = (Vec::new(), Vec::new(), Vec::new());
         for (name, keys) in wanted {
-            let Some((lock, support)) = lenders.iter().find_map(|lender| lender.lend(keys)) else {
+            let Some(loan) = lenders.iter().find_map(|lender| lender.lend(keys)) else {
                 supports.into_iter().map(Lease::from_level).for_each(drop);
                 return Err(Error::new(ErrorKind::Closed, "the lease was already released").with_name(name));
             };
-            locks.push(lock);
-            supports.push(support);
+            if !locks.iter().any(|lock| Arc::ptr_eq(lock, loan.lock)) {
+                locks.push(loan.lock.clone());
+            }
+            names.push((loan.name.to_owned(), loan.keys.clone()));
+            supports.push(loan.support);
         }
-        Ok(Lease::from_level(Level::borrowed(locks, supports)))
+        Ok(Lease::from_level(Level::borrowed(locks, names, supports)))
     }
 
-    /// Returns the lock with these keys, and a new level that keeps it held.
-    fn lend(&self, keys: &Keys) -> Option<(Arc<HeldLock>, Arc<Level>)> {
+    /// Lends the lock that has the key of `wanted`, if this lease holds it.
+    fn lend(&self, wanted: &Keys) -> Option<Loan<'_>> {
         let level = self.make_reentrant()?;
-        let index = level.locks().iter().position(|lock| lock.key() == keys.lock)?;
-        Some((level.locks()[index].clone(), level.lend(index)?))
+        let (index, (name, keys)) =
+            level.held_names().into_iter().enumerate().find(|(_, (_, keys))| keys.lock == wanted.lock)?;
+        let lock = level.locks().iter().find(|lock| lock.has_key(&keys.lock))?;
+        Some(Loan { lock, name, keys, support: level.lend(index, name)? })
     }
 
     /// Returns what kept a borrowed lease's locks held, once its last level has exited. After an abandoned level, that is abandoned too.

@@ -111,10 +111,13 @@ impl HeldLock {
 
     /// Fails if the holder of this lock would queue for it again, behind a successor that waits for the holder's transaction.
     pub(crate) fn refuse_reentry_in_transaction(&self, wanted: &[(String, Keys)]) -> Result<()> {
-        if wanted.iter().any(|(_, keys)| keys.lock == self.key()) && self.is_in_transaction() {
+        let is_wanted = |(_, held): &(&str, &Keys)| wanted.iter().any(|(_, keys)| keys.lock == held.lock);
+        if self.is_in_transaction()
+            && let Some((name, _)) = self.names().find(is_wanted)
+        {
             let reason = "the caller has released this lock early (release_after_claim), and cannot acquire it again in that \
                 transaction or in its commit callbacks";
-            return Err(Error::new(ErrorKind::Busy, reason).with_name(&self.name).with_deadlock());
+            return Err(Error::new(ErrorKind::Busy, reason).with_name(name).with_deadlock());
         }
         Ok(())
     }

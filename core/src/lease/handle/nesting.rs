@@ -5,7 +5,6 @@ use super::reentrancy::Level;
 use crate::backend::{keys::Keys, mode::Mode};
 use crate::error::{Error, ErrorKind, Result, excerpt};
 use crate::lease::client_state::ClientState;
-use crate::lease::holding::HeldLock;
 use std::sync::{Arc, Weak};
 
 /// How the locks of a lease relate to those of an acquire.
@@ -17,11 +16,13 @@ pub(crate) enum Coverage {
     Deadlock(Error),
 }
 
-pub(crate) fn coverage(held: &[Arc<HeldLock>], wanted: &[(String, Keys)]) -> Coverage {
-    let held_lock = |keys: &Keys| held.iter().find(|held| held.key() == keys.lock);
-    let Some(common) = wanted.iter().find_map(|(_, keys)| held_lock(keys)) else { return Coverage::None };
+pub(crate) fn coverage(held: &[(&str, &Keys)], wanted: &[(String, Keys)]) -> Coverage {
+    let held_lock = |keys: &Keys| held.iter().find(|(_, held)| held.lock == keys.lock);
+    let Some((common_name, common)) = wanted.iter().find_map(|(_, keys)| held_lock(keys)) else {
+        return Coverage::None;
+    };
     let missing = wanted.iter().find(|(_, keys)| held_lock(keys).is_none());
-    let reason = match (missing, common.keys().mode, wanted[0].1.mode) {
+    let reason = match (missing, common.mode, wanted[0].1.mode) {
         (Some((name, _)), ..) => {
             let name = excerpt(format_args!("{name:?}"));
             format!("the caller's lease has this lock but not {name}: acquire them together in the outermost call")
@@ -36,7 +37,7 @@ pub(crate) fn coverage(held: &[Arc<HeldLock>], wanted: &[(String, Keys)]) -> Cov
         }
         _ => return Coverage::Complete,
     };
-    Coverage::Deadlock(Error::new(ErrorKind::Busy, reason).with_name(&common.name).with_deadlock())
+    Coverage::Deadlock(Error::new(ErrorKind::Busy, reason).with_name(common_name).with_deadlock())
 }
 
 /// The lease that a caller has named as its own. It does not keep that lease alive.
@@ -59,7 +60,7 @@ impl Within {
         if let Some(ended) = locks.iter().find(|lock| !lock.held()) {
             return Err(if ended.lost_reason().is_some() { ended.lost_error() } else { released() });
         }
-        match coverage(locks, wanted) {
+        match coverage(&level.held_names(), wanted) {
             Coverage::None if level.is_open() => Ok(None),
             Coverage::None => Err(released()),
             Coverage::Deadlock(error) => Err(error),

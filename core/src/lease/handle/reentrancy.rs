@@ -2,7 +2,7 @@
 
 use crate::lease::holding::HeldLock;
 use crate::lease::holding::loss_callback::{Callback, LossFn};
-use crate::{error::LostReason, runtime::sync::Locked};
+use crate::{backend::keys::Keys, error::LostReason, runtime::sync::Locked};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
@@ -26,9 +26,10 @@ pub(crate) struct Level {
 struct Group {
     locks: Vec<Arc<HeldLock>>,
     members: Mutex<Members>,
-    /// Other leases have acquired the locks, so no level of this one releases them.
-    is_borrowed: bool,
-    /// For each borrowed lock, an open level of the lease that has acquired it.
+    /// The names that a borrowed lease stands for, which may be only some of its locks' names. It is empty for any other lease.
+    /// Other leases have acquired those locks, so no level of this one releases them.
+    borrowed: Vec<(String, Keys)>,
+    /// For each borrowed name, an open level of the lease that has acquired it.
     supports: Mutex<Vec<Arc<Level>>>,
 }
 
@@ -53,10 +54,17 @@ pub(super) enum Exit {
 }
 
 impl Group {
+    fn held_names(&self) -> Vec<(&str, &Keys)> {
+        match &self.borrowed[..] {
+            [] => self.locks.iter().flat_map(|lock| lock.names()).collect(),
+            borrowed => borrowed.iter().map(|(name, keys)| (name.as_str(), keys)).collect(),
+        }
+    }
+
     fn add(self: &Arc<Self>, members: &mut Members, names: Vec<String>) -> Arc<Level> {
         let level = Arc::new(Level {
             names,
-            outermost: members.open == 0 && !self.is_borrowed,
+            outermost: members.open == 0 && self.borrowed.is_empty(),
             callback: Callback::default(),
             group: self.clone(),
             exited: AtomicBool::new(false),
@@ -73,27 +81,41 @@ impl Group {
 impl Level {
     /// Creates the outermost level for locks that were just acquired.
     pub(super) fn first(locks: Vec<Arc<HeldLock>>) -> Arc<Level> {
-        Level::of_new_group(Group { locks, members: Mutex::default(), is_borrowed: false, supports: Mutex::default() })
+        Level::of_new_group(Group {
+            locks,
+            members: Mutex::default(),
+            borrowed: Vec::new(),
+            supports: Mutex::default(),
+        })
     }
 
-    /// Creates the first level of a borrowed lease. `supports` keep its locks held, in the same order.
-    pub(super) fn borrowed(locks: Vec<Arc<HeldLock>>, supports: Vec<Arc<Level>>) -> Arc<Level> {
-        Level::of_new_group(Group { locks, members: Mutex::default(), is_borrowed: true, supports: supports.into() })
+    /// Creates the first level of a lease that has `borrowed` some names of `locks`. `supports` keep them held, in the same order.
+    pub(super) fn borrowed(
+        locks: Vec<Arc<HeldLock>>,
+        borrowed: Vec<(String, Keys)>,
+        supports: Vec<Arc<Level>>,
+    ) -> Arc<Level> {
+        Level::of_new_group(Group { locks, members: Mutex::default(), borrowed, supports: supports.into() })
     }
 
     fn of_new_group(group: Group) -> Arc<Level> {
-        let names = group.locks.iter().map(|lock| lock.name.clone()).collect();
+        let names = group.held_names().into_iter().map(|(name, _)| name.to_owned()).collect();
         let group = Arc::new(group);
         group.add(&mut group.members.locked(), names)
     }
 
     pub(super) fn is_borrowed(&self) -> bool {
-        self.group.is_borrowed
+        !self.group.borrowed.is_empty()
     }
 
-    /// Adds a level to the lease that has acquired the lock at `index`. So borrowed leases never form a chain.
-    pub(super) fn lend(&self, index: usize) -> Option<Arc<Level>> {
-        let names = vec![self.locks()[index].name.clone()];
+    /// Returns the name and the keys of each lock that the levels of this lease stand for together.
+    pub(crate) fn held_names(&self) -> Vec<(&str, &Keys)> {
+        self.group.held_names()
+    }
+
+    /// Adds a level to the lease that has acquired `name`, which is at `index` of the held names. So borrowed leases never form a chain.
+    pub(super) fn lend(&self, index: usize, name: &str) -> Option<Arc<Level>> {
+        let names = vec![name.to_owned()];
         if self.is_borrowed() { self.group.supports.locked().get(index)?.enter(names) } else { self.enter(names) }
     }
 

@@ -1,9 +1,9 @@
 //! How the holder ends a lease: by a release, a drop, an export, or by abandoning it.
 
 use super::{borrowed::release_supports, lease::Lease, loss::loss_error, reentrancy::Exit};
-use crate::error::{Error, ErrorKind, Result};
-use crate::lease::holding::HeldLock;
+use crate::error::{Error, Result};
 use crate::lease::holding::machine::{End, Event};
+use crate::lease::holding::{HeldLock, worst};
 use crate::runtime::{self, events, executor};
 use futures_util::future::{OptionFuture, join_all};
 use smallvec::SmallVec;
@@ -88,7 +88,7 @@ impl Lease {
     pub async fn export(&self) -> Result<String> {
         self.ensure_held()?;
         self.ensure_only_level("export")?;
-        if !self.others.is_empty() {
+        if !self.others.is_empty() || self.lock.name_count() > 1 {
             let reason = "covers several locks; only a lease on one lock can be exported";
             return Err(Error::invalid("lease", self.name(), reason));
         }
@@ -147,10 +147,8 @@ fn release(lock: &Arc<HeldLock>, is_due: bool) -> impl Future<Output = Result<bo
     }
 }
 
-/// Releases `locks`, and reports the worst result: a loss, and then any other error.
 async fn release_all(locks: Vec<Arc<HeldLock>>) -> Result<()> {
-    let errors = HeldLock::release_all(&locks).await.into_iter().filter_map(Result::err);
-    errors.max_by_key(|error| error.kind() == ErrorKind::Lost).map_or(Ok(()), Err)
+    worst(HeldLock::release_all(&locks).await)
 }
 
 /// Drops the loss callback of a lock that is about to be released. Doing that here saves a switch to a callback thread.

@@ -59,8 +59,14 @@ impl HeldLock {
     }
 
     pub(in crate::lease) fn warn_of_loss(&self, reason: LostReason) {
-        events::warn!(name = %self.name, label = self.label(), fence = self.fence(), reason = reason.name(),
-            cause = self.expiry_cause().filter(|_| reason == LostReason::Expired), "lease lost");
+        events::warn!(
+            name = self.lost_name(),
+            label = self.label(),
+            fence = self.fence(),
+            reason = reason.name(),
+            cause = self.expiry_cause().filter(|_| reason == LostReason::Expired),
+            "lease lost"
+        );
     }
 
     /// Returns why the lease was not extended, or `None` if nobody wanted it to be.
@@ -100,12 +106,27 @@ impl HeldLock {
 
     /// Creates the error `lease on "NAME" WHAT`.
     fn lease_error(&self, kind: ErrorKind, what: &str) -> Error {
-        self.named(Error::about(kind, "lease on".to_owned(), format_args!(" {what}")))
+        let error = Error::about(kind, "lease on".to_owned(), format_args!(" {what}"));
+        self.named_as(if kind == ErrorKind::Lost { self.lost_name() } else { &self.name }, error)
             .with_transaction_outcome(self.transaction_outcome())
     }
 
     /// Adds the lock's name and label to an error.
     pub(super) fn named(&self, error: Error) -> Error {
-        error.with_name(&self.name).with_label(Some(&self.label))
+        self.named_as(&self.name, error)
     }
+
+    pub(super) fn named_as(&self, name: &str, error: Error) -> Error {
+        error.with_name(name).with_label(Some(&self.label))
+    }
+}
+
+/// Returns the first result, unless another is worse: a loss, and then any other error.
+pub(in crate::lease) fn worst<T>(results: Vec<Result<T>>) -> Result<T> {
+    let rank = |result: &Result<T>| match result {
+        Err(error) if error.kind() == ErrorKind::Lost => 0,
+        Err(_) => 1,
+        Ok(_) => 2,
+    };
+    results.into_iter().min_by_key(rank).expect("a lease has at least one name")
 }

@@ -22,8 +22,10 @@ use tokio::sync::Notify;
 pub(crate) struct HeldLock {
     pub client: Arc<Registry<HeldLock>>,
     pub(in crate::lease) id: u64,
+    /// The first of the [`HeldLock::names`].
     pub name: String,
     pub(super) keys: Keys,
+    pub(super) others: Option<Box<OtherNames>>,
     pub(super) token: Box<str>,
     pub(super) label: Box<str>,
     /// A multi-lock raises it before the holder starts. A forked child can read it.
@@ -75,7 +77,14 @@ pub(super) struct Inner {
     pub undecided_release: Option<WaitGuard>,
 }
 
-/// The locks of a multi-lock. They are one lease, so the first loss ends all of them and explains it.
+/// The names of a [`HeldLock`] after the first.
+pub(super) struct OtherNames {
+    pub names: Vec<(String, Keys)>,
+    /// The index of the name whose loss has ended the lease.
+    pub first_lost: OnceLock<usize>,
+}
+
+/// Locks that were acquired one by one. They are one lease, so the first loss ends all of them and explains it.
 struct Group {
     locks: Vec<Weak<HeldLock>>,
     first_loss: OnceLock<Weak<HeldLock>>,
@@ -89,6 +98,7 @@ impl HeldLock {
         client: &Arc<Registry<HeldLock>>,
         name: &str,
         keys: &Keys,
+        other_names: Vec<(String, Keys)>,
         settings: &LockSettings,
         granted: Granted,
     ) -> Arc<HeldLock> {
@@ -109,12 +119,14 @@ impl HeldLock {
             group: None,
             undecided_release: None,
         };
-        client.counters.record_grant();
+        client.counters.record_grants(1 + other_names.len());
         let lock = client.register(|id| HeldLock {
             client: client.clone(),
             id,
             name: name.to_owned(),
             keys: keys.clone(),
+            others: (!other_names.is_empty())
+                .then(|| Box::new(OtherNames { names: other_names, first_lost: OnceLock::new() })),
             token: token.into(),
             label: settings.label.as_deref().unwrap_or_default().into(),
             fence: AtomicU64::new(fence),
@@ -181,7 +193,7 @@ impl HeldLock {
         let actions = inner.state.handle(&client.settings, event, now);
         if actions.stopped {
             inner.stopped_at = now;
-            client.counters.record_hold(now.since(self.acquired_at));
+            client.counters.record_holds(self.name_count(), now.since(self.acquired_at));
         }
         if actions.stopped && actions.ended.is_none() {
             inner.undecided_release = inner.group.as_ref().map(|group| group.releases.enter());
@@ -196,12 +208,36 @@ impl HeldLock {
         self.held_until.store(inner.state.held_until().map_or(0, |deadline| deadline.0), Ordering::Release);
         let held = inner.stopped_at.since(self.acquired_at);
         drop(inner);
-        if let Some(end) = end {
-            events::debug!(name = %self.name, label = self.label(), fence = self.fence(), lease_id = self.log_id(), end, held_us = held.as_micros() as u64, "ended");
-        } else if actions.stopped {
-            events::debug!(name = %self.name, label = self.label(), fence = self.fence(), held_ms = held.as_millis() as u64, "released");
+        if (end.is_some() || actions.stopped) && events::enabled(tracing::Level::DEBUG) {
+            self.log_end(end, held);
         }
         actions
+    }
+
+    /// Logs for each name how the lease has ended, or else that its release has begun.
+    fn log_end(&self, end: Option<&'static str>, held: Duration) {
+        for (index, (name, _)) in self.names().enumerate() {
+            if let Some(end) = end {
+                let lease_id = if index == 0 { self.log_id() } else { format!("{}-{index}", self.log_id()) };
+                events::debug!(
+                    name,
+                    label = self.label(),
+                    fence = self.fence(),
+                    lease_id,
+                    end,
+                    held_us = held.as_micros() as u64,
+                    "ended"
+                );
+            } else {
+                events::debug!(
+                    name,
+                    label = self.label(),
+                    fence = self.fence(),
+                    held_ms = held.as_millis() as u64,
+                    "released"
+                );
+            }
+        }
     }
 
     /// Counts an end, and returns its name.
@@ -215,7 +251,7 @@ impl HeldLock {
             End::Abandoned => ("abandoned", &counters.abandoned),
             End::Lost(reason) | End::LostAtRelease(reason) => (reason.name(), counters.lost(reason)),
         };
-        counter.add(1);
+        counter.add(self.name_count() as u64);
         name
     }
 
@@ -395,7 +431,7 @@ impl Registered for HeldLock {
         self.id
     }
 
-    fn key_and_token(&self) -> [&str; 2] {
-        [self.key(), self.token()]
+    fn token_and_keys(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.token()).chain(self.all_keys().map(|keys| keys.lock.as_str()))
     }
 }

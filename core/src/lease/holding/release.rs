@@ -5,7 +5,7 @@
 use super::held_lock::HeldLock;
 use super::machine::{Custody, End, Event, Free, LastRequest, LeaseState};
 use crate::backend::request::{LockDelay, Release};
-use crate::backend::{interface::Backend, mode::Mode};
+use crate::backend::{interface::Backend, mode::Mode, reply::Response};
 use crate::error::{LostReason, Result};
 use crate::lease::closing::left_locks::{ExitRelease, LeftLock};
 use crate::lease::rollback::{release_in_background, remember_release};
@@ -17,6 +17,7 @@ use std::{sync::Arc, time::Duration};
 
 /// A release that is about to be sent.
 struct Plan<'a> {
+    /// The request for the first name.
     request: Release<'a>,
     may_hold: PerServer<bool>,
     /// How long the servers may keep the lock without it.
@@ -45,12 +46,32 @@ impl HeldLock {
         self.stop_requests();
         let _exclusive = self.send_exclusively().await;
         let plan = self.prepare_release().await;
-        let release =
-            |server: usize, it: &dyn Backend| it.release(plan.request, plan.may_hold[server].then_some(plan.retry_for));
+        let release = |server: usize, backend: &dyn Backend| match self.name_count() {
+            1 => backend.release(plan.request, plan.may_hold[server].then_some(plan.retry_for)),
+            _ => self.release_names(backend, &plan),
+        };
         self.finish_release(&plan, Ballot::send_each(client, release, |released| *released), started).await
     }
 
-    /// Like [`HeldLock::release`] for each lock of a multi-lock, but with one request if the backend allows that.
+    /// Releases several names, with one request if the backend still allows that. Replies whether the token held all of them.
+    fn release_names(self: &Arc<Self>, backend: &dyn Backend, plan: &Plan) -> Response<bool> {
+        let keys: Vec<_> = self.all_keys().map(|keys| keys.lock.as_str()).collect();
+        let requests: Vec<_> = self.for_each_name(plan.request).collect();
+        let missing = match backend.multi_lock(&keys).filter(|_| plan.request.delay.is_zero()) {
+            Some(backend) => backend.release_all(&requests, plan.retry_for),
+            None => release_singly(backend, &requests, plan.retry_for),
+        };
+        let lock = self.clone();
+        Box::pin(
+            missing.map_ok(move |missing| missing.first().inspect(|index| lock.record_lost_name(**index)).is_none()),
+        )
+    }
+
+    fn for_each_name<'a>(&'a self, release: Release<'a>) -> impl Iterator<Item = Release<'a>> {
+        self.all_keys().map(move |keys| Release { keys, ..release })
+    }
+
+    /// Like [`HeldLock::release`] for locks that were acquired one by one, but with one request if the backend allows that.
     pub(crate) async fn release_all(locks: &[Arc<HeldLock>]) -> Vec<Result<()>> {
         let (client, started) = (&locks[0].client, locks[0].client.clock.now());
         let keys: Vec<_> = locks.iter().map(|lock| lock.keys.lock.as_str()).collect();
@@ -88,7 +109,7 @@ impl HeldLock {
         // The first poll sends the release, so the successor's acquire goes out behind it.
         let wake_successor = async {
             if plan.request.delay.is_zero() {
-                client.lines.wake_successor(&self.keys.lock);
+                self.all_keys().for_each(|keys| client.lines.wake_successor(&keys.lock));
             }
         };
         join(ballot.next(), wake_successor).await;
@@ -139,7 +160,9 @@ impl HeldLock {
             lock.stop_requests();
             let _exclusive = lock.send_exclusively().await;
             let plan = lock.prepare_release().await;
-            release_in_background(&lock.client, plan.request, plan.retry_for, |server| plan.may_hold[server]);
+            for request in lock.for_each_name(plan.request) {
+                release_in_background(&lock.client, request, plan.retry_for, |server| plan.may_hold[server]);
+            }
             lock.remember_release(&plan);
             lock.unregister();
         });
@@ -185,7 +208,9 @@ impl HeldLock {
     /// Follows a release whose replies no longer matter.
     fn remember_release(self: &Arc<Self>, plan: &Plan) {
         self.inner.locked().undecided_release = None;
-        remember_release(&self.client, plan.request, plan.retry_for, |server| plan.may_hold[server]);
+        for request in self.for_each_name(plan.request) {
+            remember_release(&self.client, request, plan.retry_for, |server| plan.may_hold[server]);
+        }
         if let Some(token) = &plan.adopted_token {
             let release = Release { token: token.as_bytes(), ..plan.request };
             remember_release(&self.client, release, plan.retry_for, |_| true);
@@ -194,7 +219,7 @@ impl HeldLock {
                 release_in_background(&self.client, release, plan.retry_for, |_| true);
             }
         }
-        self.client.lines.notify_released(&self.keys.lock);
+        self.all_keys().for_each(|keys| self.client.lines.notify_released(&keys.lock));
     }
 
     fn unregister(self: &Arc<Self>) {
@@ -231,8 +256,19 @@ impl HeldLock {
     }
 
     fn exit_release_in(&self, state: &LeaseState) -> ExitRelease {
-        let (keys, token) = (self.keys.clone(), self.token.clone());
+        let (keys, token) = (self.all_keys().cloned().collect(), self.token.clone());
         let (owner, task_bodies) = (self.owner.clone(), self.task_bodies.clone());
         ExitRelease { keys, token, delay: state.release_delay(), owner, task_bodies }
     }
+}
+
+/// Like [`MultiLock::release_all`](crate::backend::interface::MultiLock::release_all), with a request for each lock.
+fn release_singly(backend: &dyn Backend, requests: &[Release], retry_for: Duration) -> Response<Vec<usize>> {
+    let replies = join_all(requests.iter().map(|request| backend.release(*request, Some(retry_for))));
+    Box::pin(replies.map(|replies| {
+        let missing: Vec<_> = (0..replies.len()).filter(|index| replies[*index] == Ok(false)).collect();
+        // A loss matters more than a failure.
+        let failure = replies.into_iter().find_map(|reply| reply.err()).filter(|_| missing.is_empty());
+        failure.map_or(Ok(missing), Err)
+    }))
 }

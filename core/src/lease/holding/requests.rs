@@ -1,7 +1,7 @@
 //! The requests of a lock while it is held: confirm, extend and export. Their outcomes go to the state machine as events.
 
-use super::held_lock::HeldLock;
 use super::machine::{End, Event, Request};
+use super::{errors::worst, held_lock::HeldLock};
 use crate::backend::reply::{Ownership, Response};
 use crate::backend::{
     interface::Backend,
@@ -11,6 +11,7 @@ use crate::error::{Error, ErrorKind, Result, report::Cause};
 use crate::lease::export::Export;
 use crate::quorum::{ballot::Ballot, votes::Verdict};
 use crate::runtime::{clock::Moment, events};
+use futures_util::future::{join_all, try_join_all};
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::{sync::MutexGuard, time::Instant};
@@ -36,7 +37,7 @@ impl HeldLock {
     /// Verifies with the servers that the lock is still ours, and returns their replies.
     pub(in crate::lease) async fn confirm(self: &Arc<Self>) -> Result<Ballot<Ownership>> {
         let sent = self.client.clock.now();
-        let ballot = self.ask(CONFIRM, sent, |backend, grant| backend.check(grant)).await?;
+        let ballot = self.ask(CONFIRM, sent, None, |backend, grant| backend.check(grant)).await?;
         self.handle_while_held(Event::Confirmed { sent }).map(|()| ballot)
     }
 
@@ -54,9 +55,9 @@ impl HeldLock {
             self.handle_while_held(Event::Extending { ttl })?;
             self.ensure_outlasts_old_primary()?;
             let server_ttl = self.validity().server_ttl(&self.client.settings, ttl, sent);
-            let ballot = self
-                .ask(EXTEND, sent, |backend, grant| backend.extend(grant, server_ttl, background, self.urgency(ttl)))
-                .await?;
+            let extend =
+                |backend: &dyn Backend, grant: Grant| backend.extend(grant, server_ttl, background, self.urgency(ttl));
+            let ballot = self.ask(EXTEND, sent, Some(Event::PartlyExtended), extend).await?;
             self.ensure_held()?;
             self.ensure_outlasts_old_primary()?;
             self.handle_while_held(Event::Extended { sent, ttl }).map(|()| ballot)
@@ -73,7 +74,9 @@ impl HeldLock {
         self.ensure_held()?;
         let (sent, server_ttl) = (self.client.clock.now(), self.server_ttl_until_expiry());
         let result = self
-            .ask(CONFIRM, sent, |backend, grant| backend.extend(grant, server_ttl, true, self.urgency(self.ttl())))
+            .ask(CONFIRM, sent, None, |backend, grant| {
+                backend.extend(grant, server_ttl, true, self.urgency(self.ttl()))
+            })
             .await;
         let result = result.and_then(|ballot| self.handle_while_held(Event::Revalidated { sent }).map(|()| ballot));
         self.record_result(&result);
@@ -85,18 +88,33 @@ impl HeldLock {
         Urgency { lease_ttl: Some(ttl), deadline: Some(Instant::now() + self.remaining()), is_renewal: true }
     }
 
-    /// Sends a request to all servers, and fails unless a majority confirms that the lock is ours.
+    /// Sends a request to all servers, and fails unless a majority confirms that the lock is ours. If it has several names, each gets a
+    /// request, and each confirmation causes the event `on_part`.
     async fn ask(
         self: &Arc<Self>,
         action: &str,
         sent: Moment,
+        on_part: Option<Event>,
         send: impl Fn(&dyn Backend, Grant) -> Response<Ownership>,
     ) -> Result<Ballot<Ownership>> {
-        let ballot = self.vote(&send).await;
-        match ballot.tally.verdict() {
-            Verdict::Yes => Ok(ballot),
-            Verdict::No => Err(self.on_missing(sent)),
-            Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.unavailable(&self.client, action, sent))),
+        let (send, on_part) = (&send, on_part.filter(|_| self.name_count() > 1));
+        let ask_about = |index| async move {
+            let ballot = self.vote(index, send).await;
+            match ballot.tally.verdict() {
+                Verdict::Yes => {
+                    on_part.inspect(|event| _ = self.handle(*event));
+                    Ok(ballot)
+                }
+                Verdict::No => Err(self.on_name_missing(index, sent)),
+                Verdict::NoQuorum | Verdict::Undecided => {
+                    Err(self.named_as(self.name_at(index), ballot.unavailable(&self.client, action, sent)))
+                }
+            }
+        };
+        match self.name_count() {
+            1 => ask_about(0).await,
+            // One failure must not cancel the other requests, which may keep their locks or find a loss.
+            count => worst(join_all((0..count).map(ask_about)).await),
         }
     }
 
@@ -119,7 +137,14 @@ impl HeldLock {
 
     /// Ends the lease because a request sent at `sent` found that the lock is no longer ours. Returns that request's error.
     pub(crate) fn on_missing(self: &Arc<Self>, sent: Moment) -> Error {
-        self.handle(Event::Missing);
+        self.on_name_missing(0, sent)
+    }
+
+    fn on_name_missing(self: &Arc<Self>, index: usize, sent: Moment) -> Error {
+        if self.held() {
+            self.record_lost_name(index);
+        }
+        self.handle(if self.name_count() > 1 { Event::PartlyMissing } else { Event::Missing });
         self.client.recheck.lock_missing(sent);
         self.end_error()
     }
@@ -141,19 +166,25 @@ impl HeldLock {
         }
         // The rest of the acquire may follow this, because no server lowers a fence.
         let _sending = self.sending.lock().await;
+        try_join_all((0..self.name_count()).map(|index| self.raise_fence_at(index, fence))).await?;
+        self.fence.store(fence, Ordering::Release);
+        self.ensure_held()
+    }
+
+    async fn raise_fence_at(&self, index: usize, fence: u64) -> Result<()> {
         let started = self.client.clock.now();
         // A majority has confirmed this fence for another lock, so it counts however far it is ahead of the clock.
         let raise = |backend: &dyn Backend| {
-            backend.raise_fence(Grant { fence, ..self.grant() }, true, self.urgency(self.ttl()))
+            backend.raise_fence(Grant { fence, ..self.grant_at(index) }, true, self.urgency(self.ttl()))
         };
         let mut ballot = Ballot::send_guarded(&self.client, raise, Ownership::is_confirmed);
         if ballot.decide().await != Verdict::Yes {
-            return Err(self.named(ballot.unavailable(&self.client, "set the common fencing token on", started)));
+            let error = ballot.unavailable(&self.client, "set the common fencing token on", started);
+            return Err(self.named_as(self.name_at(index), error));
         }
         // The slowest server needs the fence too, or its vote would be lost.
         ballot.detach(&self.client);
-        self.fence.store(fence, Ordering::Release);
-        self.ensure_held()
+        Ok(())
     }
 
     /// Extends the lock by a full TTL and ends the lease here, so that whoever has the export can take over.

@@ -27,21 +27,23 @@ use std::time::Duration;
 const FIRST_TICKET: i64 = 1;
 
 impl HeldLock {
-    /// Asks the servers whether the lock is still ours, and again if it had to be restored first. `send` gets each server's expected fence.
+    /// Asks the servers whether the name at `index` is still ours, and again if it had to be restored first. `send` gets each server's
+    /// expected fence.
     pub(super) async fn vote(
         self: &Arc<Self>,
+        index: usize,
         send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>,
     ) -> Ballot<Ownership> {
-        let mut ballot = self.vote_once(send).await;
+        let mut ballot = self.vote_once(index, send).await;
         let restorable = match &self.client.backends[..] {
             [_] => self.only_server_restarted(),
             // A majority has the lock, but some of it restarted too recently to count unless the other servers agree.
             quorum => ballot.yes_voters().count() >= votes::majority(quorum.len()),
         };
         if ballot.tally.verdict() != Verdict::Yes && restorable && self.held() {
-            let restore = self.restore(&mut ballot);
+            let restore = self.restore(index, &mut ballot);
             if self.until_ended(restore).await == Some(true) {
-                ballot = self.vote_once(send).await;
+                ballot = self.vote_once(index, send).await;
             }
         }
         ballot
@@ -69,14 +71,18 @@ impl HeldLock {
         if ballot.decide().await == Verdict::Yes { Ok(()) } else { Err(ballot.unavailable(client, "restore", started)) }
     }
 
-    async fn vote_once(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {
+    async fn vote_once(
+        &self,
+        index: usize,
+        send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>,
+    ) -> Ballot<Ownership> {
         let (client, own) = (&self.client, self.fence());
         // A server with a larger fence has no vote until that fence is accepted.
         let expected = |reported: u64, accepted| (own.max(reported), reported > own && reported != accepted);
         let (fences, provisional): (Vec<_>, Vec<_>) =
             self.with_views(|views| views.iter().map(|view| expected(view.reported, view.accepted)).unzip());
         let send = |server: usize, backend: &dyn Backend| {
-            send(backend, Grant { fence: fences.get(server).copied().unwrap_or(own), ..self.grant() })
+            send(backend, Grant { fence: fences.get(server).copied().unwrap_or(own), ..self.grant_at(index) })
         };
         let send_all = || Ballot::send_each(client, send, Ownership::is_confirmed);
         let mut ballot = Ballot::with_guard(client, provisional, send_all);
@@ -100,7 +106,8 @@ impl HeldLock {
                     // The next extension then knows the restored server's fence, and makes it count.
                     let _sending = lock.sending.lock().await;
                     if lock.held() {
-                        lock.restore(&mut ballot).await;
+                        // On a quorum, a lock has one name.
+                        lock.restore(0, &mut ballot).await;
                     }
                     *restored_at = lock.client.clock.now();
                 }
@@ -121,21 +128,21 @@ impl HeldLock {
     }
 
     /// Restores the lock on each server that votes no in this ballot. Returns whether there was one.
-    async fn restore(self: &Arc<Self>, ballot: &mut Ballot<Ownership>) -> bool {
+    async fn restore(self: &Arc<Self>, index: usize, ballot: &mut Ballot<Ownership>) -> bool {
         self.collect_replies(ballot).await;
         let (ttl, mut restores) = (self.server_ttl_until_expiry(), Vec::new());
         for (server, result) in ballot.results.iter().enumerate() {
             if let Some(Ok(reply)) = result
                 && !reply.is_confirmed()
             {
-                restores.push(self.restore_on(server, *reply, ttl));
+                restores.push(self.restore_on(server, index, *reply, ttl));
             }
         }
         !join_all(restores).await.is_empty()
     }
 
     /// On a quorum this is safe, because a majority has just confirmed our lock, so no rival can have one.
-    async fn restore_on(self: &Arc<Self>, server: usize, reply: Ownership, ttl: Duration) {
+    async fn restore_on(self: &Arc<Self>, server: usize, index: usize, reply: Ownership, ttl: Duration) {
         let (backend, single) = (&self.client.backends[server], self.client.backends.len() == 1);
         if let (Ownership::OtherFence(fence), false) = (reply, single) {
             return self.reconcile_fence(server, fence).await;
@@ -149,11 +156,17 @@ impl HeldLock {
             // Nobody relies on what a recently restarted server had before its restart, so we may replace an older holder there.
             let recent = single || backend.connection().vote(self.client.clock.now()) != Vote::Full;
             let restarted = recent && backend.connection().restarted_at() > self.acquired_at;
-            let result = using(backend.reconciliation(), |it| it.restore(self.grant(), ttl, restarted)).await;
+            let result = using(backend.reconciliation(), |it| it.restore(self.grant_at(index), ttl, restarted)).await;
             let restored = result == Ok(true);
             if restarted {
-                events::info!(name = %self.name, label = self.label(), fence = self.fence(), server = backend.address(),
-                    put_back = restored, "a server no longer had a held lock");
+                events::info!(
+                    name = self.name_at(index),
+                    label = self.label(),
+                    fence = self.fence(),
+                    server = backend.address(),
+                    put_back = restored,
+                    "a server no longer had a held lock"
+                );
             }
             self.present().get(server).inspect(|present| present.store(restored, Ordering::Release));
             if restored || result.is_err() {

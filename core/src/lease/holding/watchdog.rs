@@ -23,14 +23,28 @@ impl HeldLock {
         settings: &LockSettings,
         granted: Granted,
     ) -> Arc<HeldLock> {
-        let lock = HeldLock::register(client, name, keys, settings, granted);
-        watch_suspend(client.process);
-        if lock.read(LeaseState::next_timeout) > Some(lock.acquired_at + MIN_SLACK) {
-            watch_from_next_tick(client, lock.id);
+        HeldLock::register(client, name, keys, Vec::new(), settings, granted).watched()
+    }
+
+    /// Starts a lease from the only server's grant of several names.
+    pub(crate) fn start_all(
+        client: &Arc<ClientState>,
+        mut names: Vec<(String, Keys)>,
+        settings: &LockSettings,
+        granted: Granted,
+    ) -> Arc<HeldLock> {
+        let (name, keys) = names.remove(0);
+        HeldLock::register(client, &name, &keys, names, settings, granted).watched()
+    }
+
+    fn watched(self: Arc<Self>) -> Arc<Self> {
+        watch_suspend(self.client.process);
+        if self.read(LeaseState::next_timeout) > Some(self.acquired_at + MIN_SLACK) {
+            watch_from_next_tick(&self.client, self.id);
         } else {
-            lock.start_watchdog();
+            self.start_watchdog();
         }
-        lock
+        self
     }
 
     /// Starts the watchdog, unless the lock has one.

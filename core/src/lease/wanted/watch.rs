@@ -56,7 +56,7 @@ async fn run(lock: Arc<HeldLock>, signal: Arc<Signal>) {
 }
 
 async fn search(lock: &HeldLock, signal: &Signal) -> Finding {
-    let subscribe = || Vec::from_iter(keys_of(lock).map(|keys| Listeners::new(&lock.client, keys)));
+    let subscribe = || Vec::from_iter(lock.all_keys().map(|keys| Listeners::new(&lock.client, keys)));
     let mut listeners = subscribe();
     let _ = timeout(SUBSCRIBE_TIMEOUT, join_all(listeners.iter_mut().map(Listeners::wait_until_settled))).await;
     loop {
@@ -65,7 +65,7 @@ async fn search(lock: &HeldLock, signal: &Signal) -> Finding {
         if let Some(cause) = listeners.iter().find_map(|it| it.refusal(&lock.client)) {
             return Finding::Unobservable(polling_error(&cause).with_name(&lock.name));
         }
-        if join_all(keys_of(lock).map(|keys| has_waiter(lock, keys))).await.contains(&true) {
+        if join_all(lock.all_keys().map(|keys| has_waiter(lock, keys))).await.contains(&true) {
             return Finding::Wanted;
         }
         signal.record(Finding::NoWaiter);
@@ -79,10 +79,6 @@ async fn search(lock: &HeldLock, signal: &Signal) -> Finding {
             () = sleep(interval) => {}
         }
     }
-}
-
-fn keys_of(lock: &HeldLock) -> impl Iterator<Item = &Keys> {
-    std::iter::once(lock.keys())
 }
 
 /// Only a majority counts, because a holder also joins the queue of a server where it lacks the lock.

@@ -30,8 +30,7 @@ impl Lock {
                 other_names.push(wanted.0);
                 continue;
             };
-            let held: Vec<_> = kept[lender].locks().cloned().collect();
-            if let Coverage::Deadlock(error) = coverage(&held, &[wanted]) {
+            if let Coverage::Deadlock(error) = coverage(&kept[lender].held_names(), &[wanted]) {
                 return Err(error);
             }
             lenders.push(lender);
@@ -64,7 +63,7 @@ impl Lock {
     }
 
     fn is_held_by(&self, lease: &Lease, keys: &Keys) -> bool {
-        self.has_client_of(lease) && lease.held() && lease.locks().any(|lock| lock.key() == keys.lock)
+        self.has_client_of(lease) && lease.held() && lease.held_names().iter().any(|(_, held)| held.lock == keys.lock)
     }
 }
 

@@ -174,7 +174,7 @@ impl PlainLock {
         self.warn_of_long_ttl(ttl.unwrap_or(MAX_DURATION));
         let lease = self.acquire_lease(initial_ttl, false).await?;
         let is_chosen = token.is_some();
-        let needs_no_rewrite = initial_ttl.is_some() && !is_chosen && lease.locks().count() == 1;
+        let needs_no_rewrite = initial_ttl.is_some() && !is_chosen && self.locks.len() == 1;
         let token = token.unwrap_or_else(|| lease.first_lock().token().into());
         let (fence, deadline) = (lease.fence(), lease.first_lock().validity().expiry);
         let mut grant = Grant { token, fence, lease, is_chosen, kept: AtomicBool::new(false), ttl, deadline };
@@ -193,8 +193,10 @@ impl PlainLock {
             let mut requests = Vec::new();
             for lock in grant.lease.locks() {
                 let (old, fence) = (lock.token().as_bytes(), is_chosen.then_some(fence));
-                let request = Rewrite { keys: lock.keys(), old, new: &grant.token, ttl, fence, grants: true };
-                requests.push(retry.run(move || rewrite(client, request, "set the TTL of")));
+                for keys in lock.all_keys() {
+                    let request = Rewrite { keys, old, new: &grant.token, ttl, fence, grants: true };
+                    requests.push(retry.run(move || rewrite(client, request, "set the TTL of")));
+                }
             }
             for rewritten in client.count_failure(try_join_all(requests)).await? {
                 match rewritten {
@@ -343,8 +345,10 @@ impl Drop for Grant {
                 lock.handle(Event::LastRequest(LastRequest::Done));
             }
             let finish = move |lock: &Arc<HeldLock>, token: &[u8]| {
-                let release = Release { keys: lock.keys(), token, delay: Duration::ZERO };
-                release_in_background(&lock.client, release, lock.ttl(), |_| true);
+                for keys in lock.all_keys() {
+                    let release = Release { keys, token, delay: Duration::ZERO };
+                    release_in_background(&lock.client, release, lock.ttl(), |_| true);
+                }
                 if is_due {
                     lock.release_in_background();
                 }
@@ -358,9 +362,12 @@ impl Drop for Grant {
             let (lock, token, fence) = (lock.clone(), self.token.clone(), Some(self.fence));
             process.spawn(async move {
                 let (_guard, client, new) = (guard, &lock.client, lock.token().as_bytes());
-                let undo = Rewrite { keys: lock.keys(), old: &token, new, ttl: Some(lock.ttl()), fence, grants: false };
-                let _ =
-                    Retry::new(client, Wait::For(valid_for), valid_for).run(|| rewrite(client, undo, "release")).await;
+                let retry = Retry::new(client, Wait::For(valid_for), valid_for);
+                let undo = |keys| {
+                    let undo = Rewrite { keys, old: &token, new, ttl: Some(lock.ttl()), fence, grants: false };
+                    retry.run(move || rewrite(client, undo, "release"))
+                };
+                join_all(lock.all_keys().map(undo).collect::<Vec<_>>()).await;
                 finish(&lock, new);
             });
         }

@@ -33,10 +33,10 @@ impl Grant {
         }
         let expires = client.clock.now() + self.ttl.unwrap_or(MAX_DURATION).min(MAX_DURATION);
         let mut ids = Vec::new();
-        for lock in self.lease.locks() {
-            let id = WatchId::new(&self.token, lock.keys());
+        for (lock, keys) in self.lease.locks().flat_map(|lock| lock.all_keys().map(move |keys| (lock, keys))) {
+            let id = WatchId::new(&self.token, keys);
             let watched = WatchedLock {
-                keys: lock.keys().clone(),
+                keys: keys.clone(),
                 fence: lock.fence(),
                 confirmed_at: lock.acquired_at(),
                 expires,

@@ -19,12 +19,16 @@ pub(crate) enum Event {
     Extending { ttl: Duration },
     /// A majority has confirmed that extension.
     Extended { sent: Moment, ttl: Duration },
+    /// That extension is confirmed for one of several names. [`Event::Extended`] follows once it is for all.
+    PartlyExtended,
     /// A majority has confirmed that it keeps the lock until the current expiry.
     Revalidated { sent: Moment },
     /// A majority has confirmed that it has the lock, for an unknown time.
     Confirmed { sent: Moment },
     /// The servers report that the lock is not ours.
     Missing,
+    /// The same for one of several names. The server may still have the others.
+    PartlyMissing,
     /// The release has ended, or the write of a job's outcome that precedes it.
     LastRequest(LastRequest),
     /// The lease is lost although the servers may still have this lock: another lock of its multi-lock was lost, or a test says so.

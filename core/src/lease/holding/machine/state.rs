@@ -79,6 +79,7 @@ impl LeaseState {
         let custody = match reason {
             LostReason::MaxHold => Custody::Holder,
             // The servers still have the lock, and the program may count on that.
+            _ if self.validity.is_partly_extended => usage.custody(Custody::HolderOrExit),
             _ if self.validity.ends_early() || self.validity.is_shortened(client) => {
                 usage.custody(Custody::HolderOrExit)
             }
@@ -102,6 +103,7 @@ impl LeaseState {
                     schedule.renew_within(now, validity.deadline.since(now));
                 }
             }
+            Event::PartlyExtended => validity.is_partly_extended = true,
             Event::Extended { sent, ttl } => {
                 validity.extend(client, ttl, sent);
                 schedule.renew_within(sent, validity.reliable_ttl(client));
@@ -134,8 +136,8 @@ impl LeaseState {
             Event::Missing | Event::LastRequest(LastRequest::Missing) => {
                 self.end_as(End::Lost(LostReason::Taken), Custody::Holder, actions);
             }
-            Event::Lose(reason @ LostReason::Taken) => {
-                self.end_as(End::Lost(reason), usage.custody(Custody::AsIfHeld), actions);
+            Event::PartlyMissing | Event::Lose(LostReason::Taken) => {
+                self.end_as(End::Lost(LostReason::Taken), usage.custody(Custody::AsIfHeld), actions);
             }
             Event::Lose(reason) => self.end_as(End::Lost(reason), usage.custody(Custody::HolderOrExit), actions),
             Event::DescriptorsClosed => self.end_as(End::Lost(LostReason::Closed), Custody::Nobody, actions),

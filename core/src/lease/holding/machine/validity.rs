@@ -26,6 +26,8 @@ pub(crate) struct Validity {
     pub kept_until: Moment,
     /// Whether the servers' expiry may not match ours, because the last extension is unconfirmed.
     pub is_unconfirmed: bool,
+    /// Whether some of several names are known to outlast the expiry.
+    pub(super) is_partly_extended: bool,
 }
 
 impl Validity {
@@ -42,6 +44,7 @@ impl Validity {
             confirmed_at: sent,
             kept_until: sent + lock.ttl,
             is_unconfirmed: false,
+            is_partly_extended: false,
         }
     }
 
@@ -105,6 +108,7 @@ impl Validity {
 
     pub(super) fn extend(&mut self, client: &ClientSettings, ttl: Duration, sent: Moment) {
         (self.ttl, self.is_unconfirmed) = (whole_ms(ttl), false);
+        self.is_partly_extended = false;
         self.expiry = self.expiry_after(client, ttl, sent);
         self.revalidate(client, sent);
     }

@@ -49,6 +49,7 @@ fn timing_events(now: Moment) -> Vec<Event> {
 fn all_events(now: Moment) -> Vec<Event> {
     let mut events = timing_events(now);
     events.extend([Tick, Confirmed { sent: at(0) }, Missing, Lose(LostReason::Taken), Lose(LostReason::Expired)]);
+    events.extend([PartlyExtended, PartlyMissing]);
     events.extend([Last::Done, Last::Missing, Last::TimedOut].map(LastRequest));
     events.extend([Limit { renew: false, max_hold_end: Some(at(20)) }, Close, ApplyLockDelay]);
     events.extend([Completed { until: AT_LEAST_UNTIL }, Recorded { keep: secs(0) }, Recorded { keep: secs(500) }]);
@@ -84,7 +85,7 @@ fn step(before: &Node, event: Event) -> Node {
     check(was_valid || !is_held, "nothing keeps or revives a lease after its deadline");
     let is_confirmation = matches!(event, Extended { .. } | Revalidated { .. });
     check(is_confirmation || new.held_until() <= old.held_until(), "only the servers can move the deadline out");
-    if matches!(event, Missing | LastRequest(Last::Missing)) && was_valid {
+    if matches!(event, Missing | PartlyMissing | LastRequest(Last::Missing)) && was_valid {
         check(new.end() == Some(End::Lost(LostReason::Taken)), "a missing lock is a loss");
     }
     if let (Phase::Releasing, LastRequest(found)) = (old.phase, event) {

@@ -85,7 +85,7 @@ impl World {
     /// A caller without the lock, such as one whose lease was lost, cannot fail the others.
     fn fail_without_lock(&mut self, index: usize) {
         let before = self.turns.clone();
-        assert_eq!(self.turns.make_failed(index as CallerId, &0), []);
+        assert!(self.turns.make_failed(index as CallerId, &0).is_empty());
         assert_eq!(self.turns, before);
     }
 
