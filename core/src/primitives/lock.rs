@@ -207,8 +207,10 @@ impl Lock {
     pub(super) fn resolve(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
         self.check_permits()?;
         let settings = self.handle.settings();
-        let with_keys = |name: &String| Ok((name.clone(), keys::for_mode(name, settings, self.mode)?));
-        let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
+        let mut locks = Vec::with_capacity(self.names.len());
+        for name in self.names.iter() {
+            locks.push((name.clone(), keys::for_mode(name, settings, self.mode)?));
+        }
         let blocks = self.blocks.iter().copied().map(HolderId::of_block);
         let ids = blocks.chain(self.handle.holder_ids());
         let caller = Caller { ids: ids.collect(), is_standby: self.is_election, ..Caller::default() };

@@ -126,6 +126,9 @@ impl HeldLock {
 impl ClientState {
     /// Applies [`HeldLock::refuse_reentry_in_transaction`] to the leases of the blocks that `caller` is in.
     pub(crate) fn refuse_reentry_in_transaction(&self, caller: &Caller, wanted: &[(String, Keys)]) -> Result<()> {
+        if !caller.ids.iter().any(|id| matches!(id, HolderId::Block(_))) {
+            return Ok(());
+        }
         let is_callers = |id| matches!(id, HolderId::Block(_)) && caller.ids.contains(&id);
         let mut own = self.leases_in_transaction().into_iter().filter(|lock| lock.holders().any(is_callers));
         own.try_for_each(|lock| lock.refuse_reentry_in_transaction(wanted))
