@@ -68,13 +68,19 @@ pub(super) struct Inner {
     holders: HolderIds,
     /// Each server's response to the last extension, if that failed.
     pub last_failure: Option<Box<Reports>>,
-    /// The exported token that this one has replaced. A failover or a snapshot can bring it back.
-    pub adopted_token: Option<Box<str>>,
-    /// Where a delayed release stores its token, so that others can end the delay.
-    pub release_record_key: Option<Box<str>>,
+    pub release_extras: Option<Box<ReleaseExtras>>,
     group: Option<Arc<Group>>,
     /// Counts in [`Group::releases`] until the release of this lock has its verdict.
     pub undecided_release: Option<WaitGuard>,
+}
+
+/// What few releases need. It is boxed, so that other leases do not pay for it.
+#[derive(Clone, Default)]
+pub(super) struct ReleaseExtras {
+    /// The exported token that this one has replaced. A failover or a snapshot can bring it back.
+    pub adopted_token: Option<Box<str>>,
+    /// Where a delayed release stores its token, so that others can end the delay.
+    pub record_key: Option<Box<str>>,
 }
 
 /// The names of a [`HeldLock`] after the first.
@@ -114,8 +120,7 @@ impl HeldLock {
             may_hold,
             holders: settings.caller.ids.iter().copied().filter(|id| matches!(id, HolderId::Request(_))).collect(),
             last_failure: None,
-            adopted_token: None,
-            release_record_key: None,
+            release_extras: None,
             group: None,
             undecided_release: None,
         };

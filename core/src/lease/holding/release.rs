@@ -2,7 +2,7 @@
 //!
 //! A release never overtakes the lock's earlier requests, and none of them follows it.
 
-use super::held_lock::HeldLock;
+use super::held_lock::{HeldLock, ReleaseExtras};
 use super::machine::{Custody, End, Event, Free, LastRequest, LeaseState};
 use crate::backend::request::{LockDelay, Release};
 use crate::backend::{interface::Backend, mode::Mode, reply::Response};
@@ -170,12 +170,12 @@ impl HeldLock {
 
     /// Makes a delayed release store its token at `key`, so that others can end the delay.
     pub(crate) fn record_release_at(&self, key: &str) {
-        self.inner.locked().release_record_key = Some(key.into());
+        self.inner.locked().release_extras.get_or_insert_default().record_key = Some(key.into());
     }
 
     /// Makes the release cover the exported `token` too.
     pub(crate) fn set_adopted_token(&self, token: &str) {
-        self.inner.locked().adopted_token = Some(token.into());
+        self.inner.locked().release_extras.get_or_insert_default().adopted_token = Some(token.into());
     }
 
     async fn prepare_release(&self) -> Plan<'_> {
@@ -183,14 +183,16 @@ impl HeldLock {
         let (plan, record_key) = {
             let inner = self.inner.locked();
             let (validity, delay) = (inner.state.validity(), inner.state.release_delay().at(now));
+            let ReleaseExtras { adopted_token, record_key } =
+                inner.release_extras.as_deref().cloned().unwrap_or_default();
             let plan = Plan {
                 request: Release { keys: &self.keys, token: self.token.as_bytes(), delay },
                 may_hold: inner.may_hold.clone(),
                 retry_for: validity.kept_until.since(now).max(validity.ttl) + validity.lock_delay,
-                adopted_token: inner.adopted_token.clone(),
+                adopted_token,
             };
             // The work of a lost lease may still be running, so nobody may end its delay.
-            (plan, inner.release_record_key.as_ref().filter(|_| inner.state.is_released() && !delay.is_zero()).cloned())
+            (plan, record_key.filter(|_| inner.state.is_released() && !delay.is_zero()))
         };
         if let Some(key) = &record_key {
             // If this fails, the delay just cannot be ended early. Boxing keeps the future of every other release small.
