@@ -34,6 +34,13 @@ impl RecordedCommand {
             || self.args.iter().take(4).any(|key| key.starts_with("lock:client:"))
     }
 
+    /// Returns the number of calls if it runs take_tokens.lua, which has two keys and three arguments for each, and five that they share.
+    fn takes(&self) -> Option<usize> {
+        let [name, _, key_count, rest @ ..] = &self.args[..] else { return None };
+        let count = key_count.parse::<usize>().ok()? / 2;
+        (name.starts_with("EVAL") && count > 0 && rest.len() == 5 * count + 5 && rest[0].contains(":rate")).then_some(count)
+    }
+
     /// Whether a client sent it, other than to read or write the restart guard's records, to ask for reports of flushes, or to list the
     /// replicas. A client does that in the background at any time, and reads the server's clock for it.
     pub fn is_counted(&self) -> bool {
@@ -100,9 +107,10 @@ impl Monitor {
     }
 
     /// Like [`Monitor::count`], but without PING, which precedes a non-idempotent call on a connection that was idle
-    /// for 100 ms.
+    /// for 100 ms. Takes that share a request each count.
     pub fn calls(&mut self) -> usize {
-        self.commands().iter().filter(|seen| seen.is_counted() && seen.args[0] != "PING").count()
+        let commands = self.commands().iter().filter(|seen| seen.is_counted() && seen.args[0] != "PING");
+        commands.map(|seen| seen.takes().unwrap_or(1)).sum()
     }
 
     /// Discards the commands recorded so far.
