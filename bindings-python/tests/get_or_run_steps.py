@@ -1,7 +1,10 @@
 """The scenario steps for `get_or_run` (tests/conformance/README.md)."""
+# mypy: ignore-errors
 
 import collections
 import threading
+from collections.abc import Callable
+from typing import Any
 
 import quorlock
 
@@ -11,18 +14,18 @@ class Failed(Exception):
 
 
 class GetOrRunSteps:
-    def __init__(self, finish):
+    def __init__(self, finish: Callable[[Any], Any]) -> None:
         self.finish = finish
         self.values, self.counts, self.mutex = {}, collections.Counter(), threading.Lock()
 
-    def calls(self, name):
+    def calls(self, name: str) -> str:
         return f"{self.counts[name, 'read']},{self.counts[name, 'make']}"
 
     def count(self, name, function):
         with self.mutex:
             self.counts[name, function] += 1
 
-    def get_or_run(self, client, name, make, after=None, ends=None, **options):
+    def get_or_run(self, client: Any, name: str, make: str, after: str | None = None, ends: str | None = None, **options: Any) -> Any:
         def read():
             self.count(name, "read")
             return self.values.get(name)

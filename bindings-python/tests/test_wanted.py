@@ -1,4 +1,5 @@
 """`wait_wanted`, as far as it depends on Python. The scenarios `wanted*` have the rest."""
+# mypy: ignore-errors
 
 import asyncio
 import os

@@ -39,6 +39,7 @@ __all__ = [
     "Election",
     "Exit",
     "FenceGate",
+    "Flight",
     "JobRun",
     "LeaderWatch",
     "Grant",
