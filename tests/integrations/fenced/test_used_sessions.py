@@ -363,7 +363,7 @@ def test_a_row_lock_refreshes_after_each_claim_while_other_tasks_read(in_session
                 await asyncio.sleep(0)
             assert query.result().spent == spent
             await session.commit()
-            assert not session.sync_session.dispatch.do_orm_execute
+            assert not session.sync_session.dispatch.do_orm_execute.listeners
 
     in_session(body)
 
