@@ -42,8 +42,8 @@ fn every_async_method_has_a_blocking_one() {
         .keys()
         .filter(|method| !blocking.contains_key(*method))
         .partition(|method| mirrored.contains(&owner(method)));
-    // A blocking `lost` would never return after a release, and nothing could cancel it.
-    assert_eq!(missing, ["Lease::lost"]);
+    // A blocking `lost` or `wanted` would never return after a release, and nothing could cancel it.
+    assert_eq!(missing, ["Lease::lost", "Lease::wanted"]);
     let added: Vec<_> = blocking.keys().filter(|method| !async_api.contains_key(*method)).collect();
     assert_eq!(added, ["Lease::as_async", "Lease::wait_lost", "Lock::reentrant"]);
 
