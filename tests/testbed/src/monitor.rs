@@ -38,7 +38,8 @@ impl RecordedCommand {
     fn takes(&self) -> Option<usize> {
         let [name, _, key_count, rest @ ..] = &self.args[..] else { return None };
         let count = key_count.parse::<usize>().ok()? / 2;
-        (name.starts_with("EVAL") && count > 0 && rest.len() == 5 * count + 5 && rest[0].contains(":rate")).then_some(count)
+        (name.starts_with("EVAL") && count > 0 && rest.len() == 5 * count + 5 && rest[0].contains(":rate"))
+            .then_some(count)
     }
 
     /// Whether a client sent it, other than to read or write the restart guard's records, to ask for reports of flushes, or to list the
