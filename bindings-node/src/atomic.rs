@@ -1,6 +1,6 @@
 //! Atomic updates. Each method starts a call that is settled through the port.
 
-use crate::client::numbered;
+use crate::client_numbers::numbered;
 use crate::error::{Failure, or_failure};
 use crate::options::{count, millis};
 use crate::port::Port;

@@ -1,11 +1,11 @@
 //! The client. Each method that does I/O starts a call that is settled through the port.
 
 use crate::atomic::Atomic;
+use crate::client_numbers;
 use crate::credentials;
 use crate::election::{Election, ElectionOptions};
 use crate::environment;
 use crate::error::{Failure, or_failure};
-use crate::handles::Handles;
 use crate::lease::Lease;
 use crate::options::{self, ClientOptions, millis};
 use crate::plain::PlainLock;
@@ -52,20 +52,6 @@ impl From<(quorlock::ServerStatus, Vec<&str>)> for ServerState {
     }
 }
 
-thread_local! {
-    static CLIENTS: Handles<(Rc<quorlock::Client>, Port)> = const { Handles::new() };
-}
-
-/// Returns the client that has this number, and its port. The number is valid as long as the client's handle lives.
-pub fn numbered(number: u32) -> (Rc<quorlock::Client>, Port) {
-    CLIENTS.with(|clients| clients.with(number, |entry| entry.clone()))
-}
-
-/// Frees the numbers of an environment that has ended.
-pub fn forget_numbers() {
-    CLIENTS.with(Handles::clear);
-}
-
 /// The handle of a core client.
 #[napi]
 pub struct Client {
@@ -88,7 +74,7 @@ pub fn connect(
         .and_then(|options| quorlock::Client::with_options(urls, quorlock::ClientOptions { credentials, ..options }));
     Ok(or_failure(client.map(|client| {
         let (client, port) = (environment::register(client), Port::clone(&port));
-        let number = CLIENTS.with(|clients| clients.insert((client.clone(), port.clone())));
+        let number = client_numbers::assign(client.clone(), port.clone());
         Client { client, port, number }
     })))
 }
@@ -207,7 +193,7 @@ impl Drop for Client {
     /// A pending call keeps its client alive. So this runs either when the client is unused, or when the whole environment ends, as when a
     /// waiting worker thread is terminated. It cancels the waits that nobody is left to receive.
     fn drop(&mut self) {
-        CLIENTS.with(|clients| clients.remove(self.number));
+        client_numbers::free(self.number);
         self.client.interrupt();
         crate::stats::retire(&self.client);
     }

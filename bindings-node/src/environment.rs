@@ -21,9 +21,8 @@ thread_local! {
     static ENDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this is the first time that the environment loads the package.
-#[napi(catch_unwind)]
-pub fn first_load(env: Env) -> napi::Result<bool> {
+/// Sets up this environment's state, unless it exists. Returns whether it did. `on_end` runs after the last JavaScript.
+pub fn start(env: Env, on_end: fn()) -> napi::Result<bool> {
     let first = CLIENTS.with_borrow(Option::is_none);
     if first {
         CLIENTS.set(Some(Vec::new()));
@@ -45,8 +44,7 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
             to_close.replace(clients());
             CLIENTS.set(None);
             ENDED.set(true);
-            crate::parked::drop_all();
-            crate::client::forget_numbers();
+            on_end();
         })?;
     }
     Ok(first)

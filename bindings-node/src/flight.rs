@@ -1,6 +1,6 @@
 //! A call of `getOrRun` whose `read` has missed. Its loop is in JavaScript, because `read` and `make` are.
 
-use crate::client::numbered;
+use crate::client_numbers::numbered;
 use crate::environment::blocks;
 use crate::error::{Failure, or_failure};
 use crate::lease::{Lease, nest};

@@ -8,6 +8,7 @@
 
 mod atomic;
 mod client;
+mod client_numbers;
 mod credentials;
 mod election;
 mod environment;
@@ -19,6 +20,7 @@ mod handles;
 mod inspect;
 mod lease;
 mod libuv;
+mod load;
 mod lock;
 mod memory;
 mod monitoring;

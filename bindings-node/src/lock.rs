@@ -1,7 +1,8 @@
 //! Locks, multi-locks, semaphores and read-write locks. Programs create one for each acquire, so they are passed by value.
 #![allow(clippy::too_many_arguments, reason = "an object would cost a crossing for each property")]
 
-use crate::client::{Client, numbered};
+use crate::client::Client;
+use crate::client_numbers::numbered;
 use crate::environment::blocks;
 use crate::error::Failure;
 use crate::inspect::Holder;

@@ -1,6 +1,6 @@
 //! Rate limits. Each method that does I/O starts a call that is settled through the port.
 
-use crate::client::numbered;
+use crate::client_numbers::numbered;
 use crate::error::{Failure, or_failure};
 use crate::options::wait;
 use crate::port::{Attempt, Port};

@@ -1,6 +1,6 @@
 //! Run-once jobs. The job's body runs in JavaScript.
 
-use crate::client::numbered;
+use crate::client_numbers::numbered;
 use crate::environment::blocks;
 use crate::lease::{Lease, nest};
 use crate::options::{self, count, millis};

@@ -1,6 +1,6 @@
 //! Decides whether the servers can grant a lock, for `ping` and `doctor` alike, and whether one may be restarted.
 
-use crate::show;
+use crate::time;
 use quorlock::bridge::can_grant;
 use quorlock::{Client, Error, ErrorKind, ServerStatus};
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(crate) fn to_grant(client: &Client, pinged: &[ServerStatus], grant_errors: &
             Some(Obstacle::Down(cause)) => cause.to_owned(),
             Some(Obstacle::Replica) => "it is a replica".to_owned(),
             Some(Obstacle::Guarded(left)) => {
-                format!("restarted recently: restart guard active for {}", show::seconds(left))
+                format!("restarted recently: restart guard active for {}", time::seconds(left))
             }
             Some(Obstacle::NoTestLock(error)) => {
                 if error.kind() == ErrorKind::Refused {

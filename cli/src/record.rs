@@ -1,8 +1,7 @@
 //! The record of a scheduled job in `status`: its text, its JSON and its checks.
 
 use crate::exit::{Failure, Outcome};
-use crate::show::seconds;
-use crate::time::{format_duration, format_time, time};
+use crate::time::{format_duration, format_time, seconds, time};
 use clap::Args;
 use quorlock::bridge::{JobProgress, job_schedule};
 use quorlock::{JobRecord, RunRecord};

@@ -1,6 +1,6 @@
 //! Formats locks and servers as text and as JSON.
 
-use crate::time::{format_duration, format_second};
+use crate::time::{format_second, seconds};
 use crate::{escape, record};
 use quorlock::{Error, Holder, JobRecord, MAX_DURATION, ServerStatus, Status};
 use serde_json::{Value, json};
@@ -18,10 +18,6 @@ pub(crate) fn paint(colour: u8, text: &str) -> String {
     #[cfg(windows)]
     let wanted = wanted && crate::console::enable_colour();
     if wanted { format!("\x1b[{colour}m{text}\x1b[0m") } else { text.to_owned() }
-}
-
-pub(crate) fn seconds(time: Duration) -> String {
-    format_duration(Duration::from_secs(time.as_secs()))
 }
 
 pub(crate) fn holder(holder: &Holder) -> String {

@@ -1,6 +1,6 @@
 //! `status --summary`: one row for each lock, the busiest first.
 
-use crate::{escape, show};
+use crate::{escape, show, time};
 use quorlock::Status;
 use std::cmp::Reverse;
 
@@ -12,7 +12,7 @@ pub(crate) fn table(mut locks: Vec<(String, Status)>) -> Vec<String> {
     locks.sort_by_key(|(_, status)| (Reverse(status.waiters), status.since.is_none(), status.since));
     let mut rows = vec![["LOCK", "WAITERS", "AGE", "HOLDER"].map(str::to_owned)];
     rows.extend(locks.iter().map(|(name, status)| {
-        let age = status.since.map_or("-".to_owned(), |since| show::seconds(since.elapsed().unwrap_or_default()));
+        let age = status.since.map_or("-".to_owned(), |since| time::seconds(since.elapsed().unwrap_or_default()));
         [escape::text(name), status.waiters.to_string(), age.replace(' ', ""), holders(status)]
     }));
     let [names, counts, ages] = [0, 1, 2].map(|column| {

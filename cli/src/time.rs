@@ -70,6 +70,11 @@ pub(crate) fn format_second(time: SystemTime) -> String {
     format!("{:.0}", Timestamp::try_from(time).unwrap_or_default())
 }
 
+/// Like [`format_duration`], in whole seconds.
+pub(crate) fn seconds(time: Duration) -> String {
+    format_duration(Duration::from_secs(time.as_secs()))
+}
+
 /// Formats a duration as the flags accept it, such as `2d 1h 30m`.
 pub(crate) fn format_duration(time: Duration) -> String {
     let days = time.as_secs() / DAY.as_secs();
