@@ -405,7 +405,7 @@ class EndedHandleTableTest extends ServerTest {
             return (Lookup<Object, RuntimeException>) Optional::empty;
         }
         if (type == Supplier.class) {
-            return (Supplier<Object>) () -> completedFuture(Optional.empty());
+            return (Supplier<CompletableFuture<?>>) () -> completedFuture(Optional.empty());
         }
         if (type.isEnum()) {
             return type.getEnumConstants()[0];
