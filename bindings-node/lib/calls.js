@@ -6,7 +6,7 @@ const native = require('./native.js')
 const { AbortError, QuorlockError } = require('./error.js')
 const { bodiesAround, isDraining, isUnder } = require('./nesting.js')
 const open = require('./open_calls.js')
-const { Parked, unparked } = require('./parked.js')
+const { Parked, sweep, unparked } = require('./parked.js')
 const { lookForSubscribers } = require('./process.js')
 
 const { Failure: FAILURE, ParkedLease: PARKED_LEASE, Decision: DECISION } = native.Form
@@ -17,7 +17,7 @@ function settle(...results) {
   for (let at = 0; at < results.length; ) {
     const form = results[at++]
     let value = results[at++]
-    if (form === PARKED_LEASE) value = new Parked(value, results[at++], results[at++])
+    if (form === PARKED_LEASE) value = park(value, results[at++], results[at++])
     if (form === DECISION) {
       value = { allowed: value === 1, remaining: results[at++], retryAfter: results[at++], fullAfter: results[at++], limit: results[at++] }
     }
@@ -35,6 +35,19 @@ function settle(...results) {
 }
 
 const port = native.openPort(settle)
+
+let isSweepDue = false
+
+function park(number, fence, client) {
+  if (!isSweepDue) native.awaitSweep(port, watch(onSweepDue))
+  isSweepDue = true
+  return new Parked(number, fence, client)
+}
+
+function onSweepDue() {
+  isSweepDue = false
+  sweep()
+}
 
 // The timer never does anything: it is what Node counts, and costs nothing to count.
 const awake = setInterval(() => {}, 0x7fffffff).unref()

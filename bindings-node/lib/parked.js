@@ -4,10 +4,8 @@
 //
 // A lease gets such an object of its own when somebody needs more than its fencing token, `held` and its release, or when it is still
 // unreleased at the next sweep. Released leases share one, their shelf. They are freed once the program refers to none of them.
-const { setTimeout } = require('node:timers')
 const native = require('./native.js')
 
-const SWEEP_AFTER_MS = 20
 const SHELF_SIZE = 32
 
 /** The leases that were parked since the last sweep, unless they were released or unparked. @type {(Parked | undefined)[]} */
@@ -15,14 +13,13 @@ const unreleased = []
 /** The shelves that have room, by client. A lease must not keep another client's connections open. @type {Map<number, Shelf>} */
 const shelves = new Map()
 
-let isSweepDue = false
-const sweep = setTimeout(() => {
-  isSweepDue = false
+/** Gives each unreleased lease its native object, and closes the shelves. It must follow soon after a lease is parked. */
+function sweep() {
   for (const parked of unreleased) parked?.unpark()
   unreleased.length = 0
   for (const shelf of shelves.values()) shelf.close()
   shelves.clear()
-}, SWEEP_AFTER_MS).unref()
+}
 
 const copiedNumbers = new Uint32Array(SHELF_SIZE)
 
@@ -68,8 +65,6 @@ class Parked {
     this.#fence = fence
     this.#client = client
     this.#index = unreleased.push(this) - 1
-    if (!isSweepDue) sweep.refresh()
-    isSweepDue = true
   }
 
   accept() {
@@ -104,4 +99,4 @@ class Parked {
 /** Returns the native lease for a parked one, and any other value as it is. @param {any} value */
 const unparked = (value) => (value instanceof Parked ? value.unpark() : value)
 
-module.exports = { Parked, unparked }
+module.exports = { Parked, sweep, unparked }

@@ -2,9 +2,15 @@
 
 use crate::handles::Handles;
 use crate::lease::Lease;
+use crate::port::Port;
 use crate::results::{Form, Outcome, Results};
 use napi::Env;
 use napi_derive::napi;
+use quorlock::bridge;
+use std::time::Duration;
+
+/// How long a lease may stay parked.
+const SWEEP_AFTER: Duration = Duration::from_millis(20);
 
 thread_local! {
     /// An entry is empty if its lease was unparked while a [`Shelf`] owned its number.
@@ -40,6 +46,16 @@ pub fn is_parked_held(number: u32) -> bool {
 #[napi(catch_unwind)]
 pub fn release_parked(call: f64, number: u32) {
     with_lease(number, |lease| lease.release(call));
+}
+
+/// Settles `call` when the next sweep is due. A JavaScript timer would never fire if a test had faked it.
+#[napi(catch_unwind)]
+pub fn await_sweep(port: &Port, call: f64) {
+    let timer = async {
+        bridge::sleep(SWEEP_AFTER).await;
+        Ok(())
+    };
+    port.run(call, timer, |()| ());
 }
 
 /// Moves a lease into a wrapped object. Its number becomes free, unless it `is_shelved`.

@@ -1,7 +1,9 @@
 'use strict'
 // Results reach JavaScript in batches, and a short lease has no native object of its own. A program must notice neither.
 const assert = require('node:assert/strict')
+const { spawn } = require('node:child_process')
 const diagnostics = require('node:diagnostics_channel')
+const { once } = require('node:events')
 const test = require('node:test')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { Child, connect, fails, testbed, until } = require('./helpers.js')
@@ -65,6 +67,21 @@ test('a released lease that the program keeps does not keep another client conne
     console.log('released')
   }
   await new Child(t, bed.urls[0], script, { flags: ['--expose-gc'] }).line('released')
+  await until(async () => !(await bed.redis(0, 'CLIENT', 'LIST')).includes('quorlock'), 60_000)
+})
+
+test('a client is collected although the package was loaded while timers were faked', async (t) => {
+  const bed = await testbed(t)
+  const script = `
+    const { mock } = require('node:test')
+    mock.timers.enable({ apis: ['setTimeout'] })
+    const { Client } = require(${JSON.stringify(require.resolve('..'))})
+    mock.timers.reset()
+    new Client(${JSON.stringify(bed.urls[0])}, ${JSON.stringify(options)}).withLock('a', () => {}).then(() => console.log('released'))
+    setInterval(globalThis.gc, 20)`
+  const child = spawn(process.execPath, ['--expose-gc', '-e', script], { stdio: ['ignore', 'pipe', 'inherit'] })
+  t.after(() => child.kill())
+  await once(child.stdout, 'data')
   await until(async () => !(await bed.redis(0, 'CLIENT', 'LIST')).includes('quorlock'), 60_000)
 })
 
