@@ -44,10 +44,11 @@ pub(super) async fn acquire(
     if let [backend] = &client.backends[..]
         && backend.multi_lock(&keys).is_some()
     {
-        let _in_progress = client.track_acquire();
+        let (_in_progress, started) = (client.track_acquire(), client.clock.now());
         let attempt = try_acquire_atomically(client, &locks, &keys, settings, wait_deadline);
         let granted = within_wait(client, settings, attempt).await.map_err(|error| error.with_name(&locks[0].0))??;
         if let Some(granted) = granted {
+            client.counters.record_joint_acquire(locks.len(), client.clock.now().since(started));
             return Ok(Lease::new(HeldLock::start_all(client, locks, settings, granted)));
         }
     }

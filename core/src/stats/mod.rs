@@ -159,6 +159,13 @@ impl Counters {
         AcquireGuard { counters: self, elapsed, outcome: &self.cancelled }
     }
 
+    /// Counts the acquires of several locks that one request has granted.
+    pub(crate) fn record_joint_acquire(&self, locks: usize, elapsed: Duration) {
+        self.started.add(locks as u64);
+        self.wait.add_many(locks as u64, elapsed);
+        self.acquired.add(locks as u64);
+    }
+
     pub(crate) fn record_grants(&self, locks: usize) {
         self.granted.add(locks as u64);
     }

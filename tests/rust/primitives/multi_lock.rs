@@ -14,6 +14,18 @@ fn all(client: &Client, names: &[&str]) -> quorlock::Lock {
 }
 
 #[test]
+fn each_name_counts_as_acquired_on_one_server_as_on_a_quorum() {
+    let servers = Server::several::<3>();
+    run(async {
+        for client in [async_client_of(&servers[..1]), async_client_of(&servers)] {
+            assert!(all(&client, &["a", "b", "c"]).acquire().await.unwrap().release().await.unwrap());
+            let stats = client.stats();
+            assert_eq!((stats.acquired, stats.released, stats.waiting), (3, 3, 0));
+        }
+    });
+}
+
+#[test]
 fn all_locks_are_acquired_with_one_fence_or_none_is() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
