@@ -40,7 +40,7 @@ fn a_lock_that_is_twice_in_a_list_is_granted_once() {
         let client = warm_client().await;
         let results = try_all(&client, &["first", "a", "a"]).await;
         assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [true, true, false]);
-        assert!(server(0).ttl("lock:{a}:fence") > secs(60), "the fence has lost its TTL");
+        assert!(server(0).ttl("lock:{a}:fence") > secs(60));
     });
 }
 
@@ -52,6 +52,29 @@ fn a_call_that_shares_no_request_stays_behind_those_of_its_turn() {
         let (_, taken, reset) = tokio::join!(biased; client.inspect("other"), limit.take(3), limit.reset());
         assert!(taken.unwrap().allowed && reset.is_ok());
         assert_eq!(limit.peek().await.unwrap().remaining, 10, "the reset has overtaken the take");
+    });
+}
+
+#[test]
+fn calls_keep_their_order_while_the_server_lacks_their_scripts() {
+    case(Single, async || {
+        let client = client().await;
+        let later = client.lock_all(["a", "z"], Default::default()).unwrap().wait(ms(0));
+        let (earlier, later) = tokio::join!(biased; try_all(&client, &["first", "a", "b"]), later.acquire());
+        assert!(earlier.iter().all(Result::is_ok));
+        assert_fails(ErrorKind::Busy, later);
+    });
+}
+
+#[test]
+fn a_caller_that_leaves_before_the_server_has_asked_for_the_script_is_not_sent_again() {
+    case(Single, async || {
+        let client = client().await;
+        let leaves = tokio::time::timeout(ms(1), client.lock("a").acquire());
+        let (stayed, left) = tokio::join!(biased; try_all(&client, &["first", "b"]), leaves);
+        assert!(stayed.iter().all(Result::is_ok) && left.is_err());
+        advance(ms(10)).await;
+        assert!(!server(0).has("lock:{a}"), "it was sent behind its rollback");
     });
 }
 

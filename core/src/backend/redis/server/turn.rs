@@ -1,6 +1,6 @@
 //! Lets the calls of one turn share requests. A turn ends when the executor has run the tasks that were ready, so nothing waits for company.
 //!
-//! A shared request passes the gate once, has one timeout, and is sent at most once. If it would have to wait, or needs another attempt,
+//! A shared request passes the gate once, has one timeout, and runs at most once. If it would have to wait, or needs another attempt,
 //! each caller goes on alone, by its own deadline. Any other call first ends the turn, so the connection keeps the order of all calls.
 
 use super::sending::{Routing, Sending, confirm};
@@ -80,7 +80,17 @@ impl ServerState {
     /// Sends a request, and answers its callers.
     async fn send_shared(self: Arc<Self>, request: Arc<Call>, callers: Vec<Caller>) {
         let mut sending = Sending::new(&self, &request, Routing::Owner, None, Progress::default());
-        let answer = match sending.try_once().await {
+        let mut result = sending.try_once().await;
+        // The script follows at once, or later calls that also lack theirs would overtake. Not if a caller's rollback may be ahead by now.
+        let progress = sending.progress();
+        if matches!(result, Ok(None))
+            && progress.needs_source
+            && !progress.was_sent
+            && !callers.iter().any(Caller::is_closed)
+        {
+            result = Box::pin(sending.try_once()).await;
+        }
+        let answer = match result {
             Ok(Some((reply, session))) if request.count > 1 => {
                 let failed = Answer::SendAlone(Progress { has_failed: true, ..Progress::default() });
                 for (caller, value) in callers.into_iter().zip(list_reply::split(reply.value)) {
