@@ -29,6 +29,7 @@ async def get_or_run[T](
             async with lease:
                 with under(lease):
                     with flight.last_read(lease._native):
+                        await watch.reload()
                         value = finished(await read(), read, "read", awaited=True)
                     if value is not None:
                         return value

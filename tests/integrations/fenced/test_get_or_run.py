@@ -225,3 +225,39 @@ def test_a_fenced_make_detects_the_outdated_snapshot_of_a_plain_driver(locks, co
 @on_databases()
 def test_django(database_url, url, start, tmp_path):
     start("python", "-B", HERE / "django_get_or_run.py", database_url, f"sqlite:///{tmp_path}/replica.db", url).exits()
+
+
+@on_databases("sqlite", "postgresql")
+def test_a_make_that_stores_elsewhere_may_leave_changes_to_other_tables(locks, engine_at, other):
+    bank.run(other, "CREATE TABLE wallet (id INTEGER PRIMARY KEY)")
+    cache = {}
+    with orm.Session(engine_at()) as session:
+
+        def make(_):
+            session.add(Wallet(id=77))
+            session.flush()
+            session.add(Wallet(id=78))
+            return cache.setdefault("page", "html")
+
+        assert locks.get_or_run("page", lambda: select(session) and cache.get("page"), make) == "html"
+
+
+@on_databases("sqlite", "postgresql")
+def test_the_objects_of_an_async_session_stay_readable(database_url):
+    async def main():
+        engine = create_async_engine(bank.engine_url(database_url, True), **options_for(database_url, "READ COMMITTED"))
+        async with quorlock.AsyncClient("memory://readable") as client, AsyncSession(engine, expire_on_commit=False) as session:
+            account, seen = await session.get(Account, 1), []
+
+            async def read():
+                seen.append(account.balance)
+                await session.get(Account, account.id, populate_existing=True)
+
+            async def make(_):
+                return account.id
+
+            assert await client.get_or_run("account", read, make) == 1
+            assert seen == [account.balance] * 2
+        await engine.dispose()
+
+    asyncio.run(main())

@@ -4,15 +4,19 @@
 - A snapshot that is older than the lock cannot be renewed, so its miss is refused.
 - Nothing keeps the lock until the caller's commit, so a `make` that leaves its writes uncommitted is refused.
 
-The first call imports this module, which adds its listeners. Outside a call they return immediately.
+The first call imports this module, which adds its listeners. Outside a call they return immediately. SQLAlchemy fails a statement whose
+listeners change while they run, so statements are followed through the dialect's events, which tracing libraries do not use.
 """
 
+import re
+import sys
 from contextvars import ContextVar
 from typing import Any, Self
 
 from sqlalchemy import event
-from sqlalchemy.engine import Engine
-from sqlalchemy.orm import Mapper, Session
+from sqlalchemy.engine import Dialect, Engine
+from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.orm import Mapper, Session, object_mapper
 
 from .._django._statements import Effect, effect_of
 from .._errors import InvalidArgumentError
@@ -36,10 +40,18 @@ class _EarlyReads:
         # The state of each object that they have filled, with the attributes unless it was all of them.
         self.loaded: list[tuple[Any, list[str] | None]] = []
 
-    def outdate(self) -> None:
-        """Make the next read get from the database what these have seen. The program's own changes stay."""
+    def outdate(self) -> dict[Any, set[str]]:
+        """Make the next read get from the database what these have seen. The program's own changes stay.
+
+        An expired attribute would fail in an AsyncSession, so this returns the attributes of such objects, which must be reloaded instead.
+        """
+        to_reload: dict[Any, set[str]] = {}
         for state, names in self.loaded:
-            if state.persistent and not state.modified and (instance := state.object) is not None:
+            if not state.persistent or state.modified or (instance := state.object) is None:
+                continue
+            if "sqlalchemy.ext.asyncio" in sys.modules and state.async_session is not None:
+                to_reload.setdefault(state, set()).update(state.dict.keys() & (names or state.mapper.attrs.keys()))
+            else:
                 state.session.expire(instance, names)
         for session in self.sessions:
             # Expiring the caller's own objects would make their attributes fail in an AsyncSession.
@@ -48,20 +60,29 @@ class _EarlyReads:
                 from ._sqlalchemy_refresh import refresh_on_next_query
 
                 refresh_on_next_query(session)
+        return to_reload
 
 
 class _LastRead:
-    """The connections of the read under the lock."""
+    """The connections and statements of the read under the lock."""
 
-    def __init__(self, sessions: set[Any]) -> None:
+    def __init__(self, sessions: set[Any], to_reload: dict[Any, set[str]]) -> None:
         self.sessions = sessions
+        self.to_reload = to_reload
+        self.words: set[str] = set()
         self.engines: set[Any] = set()
         self.new_transactions: set[Any] = set()
         # The isolation levels of the connections whose transactions are older than the lock.
         self.levels: dict[Any, str] = {}
 
-    def record_statement(self, connection: Any) -> None:
+    def mentions(self, table: Any) -> bool:
+        """Return whether the read may have used this table. It may have used one that is unknown."""
+        name = getattr(table, "name", None)
+        return name is None or _words(name) <= self.words
+
+    def record_statement(self, connection: Any, sql: str) -> None:
         self.engines.add(connection.engine.url)
+        self.words |= _words(sql)
         is_old = connection not in self.new_transactions and connection not in self.levels
         # SQLite's drivers begin a transaction only to write, and a writer sees every commit.
         if is_old and connection.dialect.name != "sqlite" and not _autocommits(connection):
@@ -69,7 +90,7 @@ class _LastRead:
 
 
 class _Make:
-    """The writes of `make` to the databases that `read` uses."""
+    """The writes of `make` to the tables that `read` uses."""
 
     def __init__(self, read: _LastRead) -> None:
         self.has_committed = False
@@ -77,8 +98,8 @@ class _Make:
         self._read = read
         self._earlier_changes = self._unflushed()
 
-    def record_statement(self, connection: Any, sql: str) -> None:
-        if connection.engine.url in self._read.engines and effect_of(sql) is Effect.WRITES:
+    def record_statement(self, connection: Any, sql: str, table: Any) -> None:
+        if connection.engine.url in self._read.engines and effect_of(sql) is Effect.WRITES and self._read.mentions(table):
             if _autocommits(connection):
                 self.has_committed = True
             else:
@@ -93,7 +114,8 @@ class _Make:
         return not self.has_committed and bool(self.uncommitted or self._unflushed() - self._earlier_changes)
 
     def _unflushed(self) -> set[int]:
-        return {id(each) for session in self._read.sessions for each in (*session.new, *session.deleted, *filter(session.is_modified, session.dirty))}
+        changed = (each for session in self._read.sessions for each in (*session.new, *session.deleted, *filter(session.is_modified, session.dirty)))
+        return {id(each) for each in changed if any(map(self._read.mentions, object_mapper(each).tables))}
 
 
 class SqlAlchemyWatch(Watch):
@@ -113,8 +135,17 @@ class SqlAlchemyWatch(Watch):
 
     def before_last_read(self) -> None:
         assert isinstance(self.phase, _EarlyReads)
-        self.phase.outdate()
-        self.phase = _LastRead(self.phase.sessions)
+        self.phase = _LastRead(self.phase.sessions, self.phase.outdate())
+
+    async def reload(self) -> None:
+        assert isinstance(self.phase, _LastRead)
+        for state, names in self.phase.to_reload.items():
+            if names and (instance := state.object) is not None:
+                try:
+                    await state.async_session.refresh(instance, names)
+                except InvalidRequestError:
+                    # Its row was deleted, which the next read must find out.
+                    state.session.expire(instance)
 
     def before_make(self) -> None:
         assert isinstance(self.phase, _LastRead)
@@ -125,6 +156,10 @@ class SqlAlchemyWatch(Watch):
     def after_make(self) -> None:
         if isinstance(self.phase, _Make) and self.phase.has_stored_nothing_yet():
             raise InvalidArgumentError(_UNCOMMITTED)
+
+
+def _words(text: str) -> set[str]:
+    return set(re.findall(r"\w+", text.lower()))
 
 
 def _autocommits(connection: Any) -> bool:
@@ -158,11 +193,15 @@ def _on_begin(connection: Any) -> None:
         phase.new_transactions.add(connection)
 
 
-def _on_statement(connection: Any, _cursor: object, sql: str, *_: object) -> None:
-    if isinstance(phase := _phase(), _LastRead):
-        phase.record_statement(connection)
+def _on_statement(_cursor: object, sql: str, *arguments: Any) -> None:
+    """The last argument is the statement's execution context, if it has one."""
+    if (phase := _phase()) is None or (context := arguments[-1]) is None:
+        return
+    if isinstance(phase, _LastRead):
+        phase.record_statement(context.root_connection, sql)
     elif isinstance(phase, _Make):
-        phase.record_statement(connection, sql)
+        statement = getattr(context.compiled, "statement", None)
+        phase.record_statement(context.root_connection, sql, getattr(statement, "table", None))
 
 
 def _on_commit(connection: Any) -> None:
@@ -186,6 +225,8 @@ event.listen(Session, "after_transaction_end", _on_session_end)
 event.listen(Mapper, "load", _on_load, raw=True)
 event.listen(Mapper, "refresh", _on_refresh, raw=True)
 event.listen(Engine, "begin", _on_begin)
-event.listen(Engine, "before_cursor_execute", _on_statement)
+event.listen(Dialect, "do_execute", _on_statement)
+event.listen(Dialect, "do_execute_no_params", _on_statement)
+event.listen(Dialect, "do_executemany", _on_statement)
 event.listen(Engine, "commit", _on_commit)
 event.listen(Engine, "rollback", _on_rollback)

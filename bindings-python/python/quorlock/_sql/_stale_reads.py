@@ -19,6 +19,9 @@ class Watch:
     def before_last_read(self) -> None:
         """Called once the caller has the lock."""
 
+    async def reload(self) -> None:
+        """Called next under asyncio, for the part of that which must be awaited."""
+
     def before_make(self) -> None:
         """Raise InvalidArgumentError if the last read may have missed a commit."""
 
