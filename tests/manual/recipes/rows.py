@@ -249,9 +249,7 @@ RECIPES = {
         "leader.mjs", script("node", "leader.mjs"),
         ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()"),
     ),
-    "c_election": election(  # The work is its parameter.
-        "election.c", c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2, folder="examples/c-api"
-    ),
+    "c_election": election("election.c", c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2),  # The work is its parameter.
     "rust_election": election(
         "election.rs", rust("election_main.rs"), ('println!("fencing token {}", term.fence())', "while work::step(term.fence()).await {}"),
         changes=[("from_secs(5)", "from_secs(1)")],
