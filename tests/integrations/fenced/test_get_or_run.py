@@ -261,3 +261,24 @@ def test_the_objects_of_an_async_session_stay_readable(database_url):
         await engine.dispose()
 
     asyncio.run(main())
+
+
+@on_databases("sqlite", "postgresql")
+def test_an_async_sessions_object_stays_readable_after_its_row_was_deleted(database_url, other):
+    async def main():
+        engine = create_async_engine(bank.engine_url(database_url, True), **options_for(database_url, "READ COMMITTED"))
+        async with quorlock.AsyncClient("memory://deleted") as client, AsyncSession(engine) as session:
+            found = []
+
+            async def read():
+                found.append(await session.get(Account, found[0].id if found else 1))
+                bank.run(other, "DELETE FROM account")
+
+            async def make(_):
+                return "made"
+
+            assert await client.get_or_run("account", read, make) == "made"
+            assert found[1] is None
+        await engine.dispose()
+
+    asyncio.run(main())

@@ -13,10 +13,11 @@ import sys
 from contextvars import ContextVar
 from typing import Any, Self
 
-from sqlalchemy import event
+from sqlalchemy import TableClause, event
 from sqlalchemy.engine import Dialect, Engine
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Mapper, Session, object_mapper
+from sqlalchemy.orm.attributes import set_committed_value
 
 from .._django._statements import Effect, effect_of
 from .._errors import InvalidArgumentError
@@ -77,7 +78,7 @@ class _LastRead:
 
     def mentions(self, table: Any) -> bool:
         """Return whether the read may have used this table. It may have used one that is unknown."""
-        name = getattr(table, "name", None)
+        name = table.name if isinstance(table, TableClause) else None
         return name is None or _words(name) <= self.words
 
     def record_statement(self, connection: Any, sql: str) -> None:
@@ -141,11 +142,14 @@ class SqlAlchemyWatch(Watch):
         assert isinstance(self.phase, _LastRead)
         for state, names in self.phase.to_reload.items():
             if names and (instance := state.object) is not None:
+                values = {name: state.dict[name] for name in names & state.dict.keys()}
                 try:
                     await state.async_session.refresh(instance, names)
                 except InvalidRequestError:
-                    # Its row was deleted, which the next read must find out.
-                    state.session.expire(instance)
+                    # Its row was deleted. The next read must not find it in the session, but the program may still look at it.
+                    for name, value in values.items():
+                        set_committed_value(instance, name, value)
+                    state.session.expunge(instance)
 
     def before_make(self) -> None:
         assert isinstance(self.phase, _LastRead)
