@@ -22,7 +22,10 @@ impl ServerState {
         self.await_credentials().await;
         let permit = self.admit(call).await;
         let answer = match self.join_turn(call) {
-            Some(answer) => answer.await.unwrap_or_else(|_| Answer::Failed(connection_lost())),
+            Some(answer) => {
+                let _counted = self.process.count_shared_call();
+                answer.await.unwrap_or_else(|_| Answer::Failed(connection_lost()))
+            }
             None => Answer::SendAlone(Progress::default()),
         };
         match answer {
