@@ -99,7 +99,10 @@ class GetOrRunTest extends ServerTest {
     /** Returns a caller that waits in its client's queue. */
     private Worker<String> waiter(Lock lock) {
         Worker<String> waiter = new Worker<>(() -> get(lock));
-        until("the caller waits", () -> LockSupport.getBlocker(waiter.thread) instanceof Object call && call.getClass().getName().equals("quorlock.Call"));
+        until("the caller waits", () -> {
+            Object blocker = LockSupport.getBlocker(waiter.thread);
+            return blocker != null && blocker.getClass().getName().equals("quorlock.Call");
+        });
         // Its call is queued on the executor before this one.
         client.inspect("token");
         return waiter;
