@@ -38,7 +38,7 @@ struct FastPath {
     condition: &'static str,
 }
 
-const FAST_PATHS: [FastPath; 10] = [
+const FAST_PATHS: [FastPath; 11] = [
     FastPath {
         name: "free lock",
         file: "acquire.lua",
@@ -104,6 +104,13 @@ const FAST_PATHS: [FastPath; 10] = [
         condition: "true",
     },
     FastPath {
+        name: "available tokens",
+        file: "take_tokens.lua",
+        switch: ["if not is_strict then\n  local time", "if false then\n  local time"],
+        commit: "done, size = last, at",
+        condition: "true",
+    },
+    FastPath {
         name: "older groups stay text",
         file: "take_tokens_combined.lua",
         switch: ["if not needs_conversion then", "if false then"],
@@ -126,7 +133,7 @@ const KEYS: &str = "lock fence label lock:queue handoff published lock2 fence2 l
 const LOCK_KEYS: &str = "lock fence label lock:queue handoff published";
 
 /// Each script's name in a step, its file, and its keys.
-const SCRIPTS: [(&str, &str, &str); 8] = [
+const SCRIPTS: [(&str, &str, &str); 9] = [
     ("acquire", "acquire.lua", LOCK_KEYS),
     ("release", "release.lua", LOCK_KEYS),
     ("acquire2", "acquire.lua", "lock2 fence2 label2 queue2 handoff2"),
@@ -135,6 +142,7 @@ const SCRIPTS: [(&str, &str, &str); 8] = [
     ("enter", "shared/acquire.lua", LOCK_KEYS),
     ("leave", "shared/release.lua", LOCK_KEYS),
     ("take", "take_tokens_combined.lua", "lock label"),
+    ("take_from_bucket", "take_tokens.lua", "lock label"),
 ];
 
 /// Each step has a weight, and is a command or a script with its arguments. In a word, `|` separates choices and `_` is the empty
@@ -195,6 +203,18 @@ const STRICT_LIMIT: Steps = &[
     (14, "pass 1|10|16|16|40|100|400"),
     (1, "pass -50"),
     (1, "DEL label"),
+];
+
+/// The arguments are as above, with the bucket's burst in place of the 0.
+const BUCKET: Steps = &[
+    (14, "take_from_bucket 1 1 0|0|3000000 7 1000000 9 1 1"),
+    (4, "take_from_bucket 0|2|3 0|2|3 0|3000000 7 1000000 9 1 1"),
+    (2, "take_from_bucket 1 1 0 3|1000000000 500000|3000000000000 4 2 1"),
+    (3, "take_from_bucket -1|-2 0 0|$position 7 1000000 9 1 1"),
+    (10, "pass 1|10|100|400|3000"),
+    (1, "pass -50"),
+    (1, "DEL lock|label"),
+    (1, "SET|RPUSH lock|label junk"),
 ];
 
 /// Makes database 1 a copy of database 0, without the messages of the last call.
@@ -355,7 +375,7 @@ impl History {
                 (self.effect(0, &fast, keys, &words[1..]), self.effect(1, &general, keys, &words[1..]));
             self.allow_differences(words[0], &mut fast, &general);
             self.positions.extend(
-                fast.reply.iter().filter(|reply| words[0] == "take" && reply[6] != 0).map(|reply| reply[6].to_string()),
+                fast.reply.iter().filter(|reply| words[0].starts_with("take") && reply[6] != 0).map(|reply| reply[6].to_string()),
             );
             prop_assert_eq!(fast, general, "with and without the fast paths: {:?}", words);
         } else {
@@ -434,4 +454,9 @@ fn a_read_write_lock_is_the_same_without_its_fast_paths() {
 #[test]
 fn a_strict_limit_is_the_same_if_its_whole_log_is_parsed() {
     compare(STRICT_LIMIT, "", &["older groups stay text"], &[]);
+}
+
+#[test]
+fn a_bucket_is_the_same_without_its_fast_path() {
+    compare(BUCKET, "", &["available tokens"], &[]);
 }

@@ -51,7 +51,8 @@ const SHARED_LOCK: Steps = &[
 
 /// The arguments are n, max_n, max_wait_us, the limit, its period, its burst and its ID.
 const BUCKET: Steps = &[
-    (12, "take_tokens *1|1|2|3 *1|3|5 *0|0|0|3000000 7 1000000 9 1 1"),
+    (8, "take_tokens *1 *1 *0|0|3000000 7 1000000 9 1 1"),
+    (8, "take_tokens *1|1|2|3 *1|3|5 *0|0|0|3000000 7 1000000 9 1 1"),
     (3, "take_tokens *0|1|-1|-2 *0|1 *0|$position 7 1000000 9 1 1"),
     (2, "take_tokens *1|2 *2 *0|3000000 3|20 500000|2000000 4 2 1"),
     (8, "pass 1|10|100|400|3000"),

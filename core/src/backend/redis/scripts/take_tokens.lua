@@ -9,6 +9,51 @@
 local count = math.floor(#KEYS / 2)
 local limit, period_us, burst, limit_id = unpack(ARGV, 3 * count + 1, 3 * count + 4)
 local is_strict = burst == '0'
+local replies, size, done = {}, 0, 0
+
+-- Fast path, before the includes as in acquire.lua: each call takes exactly n tokens that are available, from a bucket that is new or
+-- that only this limit has used. It must have the same effect as bucket_take() and bucket_store(), and ends at the first other call.
+if not is_strict then
+  local time = redis.call('TIME')
+  local now, now_string = time[1] * 1000000 + time[2], time[1] .. string.sub('00000' .. time[2], -6)
+  local interval, max_tokens, config = period_us / limit, burst + 0, ' ' .. limit .. ' ' .. period_us .. ' ' .. burst
+  local capacity, new_metadata = max_tokens * interval, now_string .. config
+  while done < count and ARGV[done + 1] == ARGV[count + done + 1] do
+    local state_key, metadata_key = KEYS[2 * done + 1], KEYS[2 * done + 2]
+    local state, used, creator_id = redis.pcall('GET', state_key), 0, limit_id
+    if state then
+      local full_at = type(state) == 'string' and #state > 35 and tonumber(string.sub(state, 1, 19))
+      local written = full_at and string.sub(state, 20, 35)
+      if not written or written > now_string or redis.pcall('GET', metadata_key) ~= written .. config then break end
+      used, creator_id = full_at > now and full_at - now or 0, string.sub(state, 36)
+    end
+    local last, at = done, size
+    while last < count and KEYS[2 * last + 1] == state_key and ARGV[last + 1] == ARGV[count + last + 1] do
+      local n = ARGV[last + 1] + 0
+      if n <= 0 or used + n * interval - capacity - 0.5 > 0 then break end
+      used = math.ceil((used + n * interval) * 4) / 4
+      if count > 1 then replies[at + 1], at = -8, at + 1 end
+      replies[at + 1], replies[at + 2] = 1, n
+      replies[at + 3] = math.min(max_tokens, math.max(0, math.floor((capacity - used + 0.5) / interval)))
+      replies[at + 4], replies[at + 5], replies[at + 6], replies[at + 7] = 0, math.ceil(used), 1, (now + (used - capacity)) * 4
+      last, at = last + 1, at + 7
+    end
+    if last == done then break end
+    -- Integers are formatted several times as fast as other numbers, but a 32-bit server's end at 2^31.
+    local full_at, ttl_ms = now + used, math.ceil(used / 1000)
+    local low = full_at % 100000000
+    local new_state = string.format('%d%08d.%02d%s%s', (full_at - low) / 100000000, low, low % 1 * 100, now_string, creator_id)
+    ttl_ms = string.format(ttl_ms < 2147483648 and '%d' or '%.0f', ttl_ms)
+    if redis.pcall('SET', state_key, new_state, 'PX', ttl_ms).err then
+      for i = at, size + 1, -1 do replies[i] = nil end
+      break
+    end
+    redis.pcall('SET', metadata_key, new_metadata, 'PX', ttl_ms)
+    done, size = last, at
+  end
+  if done == count then return replies end
+end
+
 -- include lib/clock.lua
 -- include lib/mistyped.lua
 
@@ -26,7 +71,6 @@ end
 
 -- Runs the call `first`, and the following takes of the same limit for as long as storing and loading it would change nothing. Appends
 -- their replies as in lib/list.lua, and returns the last of them. If it returns an error instead, none of them has had an effect.
-local replies, size = {}, 0
 local function run_calls(first)
   local state_key = KEYS[2 * first - 1]
   local state = load(state_key, KEYS[2 * first], limit, period_us, limit_id, burst)
@@ -54,16 +98,16 @@ local function run_calls(first)
   return must_store and store(state) or i
 end
 
-local last = run_calls(1)
-if type(last) ~= 'number' then return last end
-while last < count do
+if done == 0 then done = run_calls(1) end
+if type(done) ~= 'number' then return done end
+while done < count do
   local size_before = size
-  local is_ok, result = pcall(run_calls, last + 1)
+  local is_ok, result = pcall(run_calls, done + 1)
   if is_ok and type(result) == 'number' then
-    last = result
+    done = result
   else
     for i = size, size_before + 1, -1 do replies[i] = nil end
-    replies[size_before + 1], size, last = LIST_CALL_FAILED, size_before + 1, last + 1
+    replies[size_before + 1], size, done = LIST_CALL_FAILED, size_before + 1, done + 1
   end
 end
 return replies

@@ -83,10 +83,7 @@ local function bucket_load(key, metadata_key, limit, period, limit_id, burst)
   if #state > 35 then
     bucket.creator_id = string.sub(state, 36)
     local metadata = redis.pcall('GET', metadata_key)
-    -- Metadata that only names this limit changes nothing.
-    local has_news = type(metadata) == 'string' and metadata ~= written .. ' ' .. bucket.config
-    local timestamp, config, extra
-    if has_news then timestamp, config, extra = string.match(metadata, '^(%d+) (%d+ %d+ %d+)(.*)$') end
+    local timestamp, config, extra = string.match(type(metadata) == 'string' and metadata or '', '^(%d+) (%d+ %d+ %d+)(.*)$')
     if timestamp == written then
       own_full_at = read_other_periods(bucket, period, config, extra, full_at)
       debt = apply_metadata(bucket, config, extra, now - written, debt)
