@@ -1,7 +1,8 @@
 # Builds the packages to publish, for every Linux target.
 
 PACKAGES := $(TARGET)/packages
-TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
+HOST_TRIPLE = $(shell rustc --print host-tuple)
+TRIPLE ?= $(HOST_TRIPLE)
 LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
 GNU = $(findstring gnu,$(TRIPLE))
 # If this is empty, `make linux` skips the wheel for Python 3.15t.
@@ -19,6 +20,16 @@ $(TOOLS)/.zig: $(TOOLS)/.made
 # This names the same linker as maturin does, so that neither compiles anything again after the other.
 ZIGBUILD := env PATH="$(abspath $(TOOLS))/bin:$$PATH" CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild
 add_target = @! command -v rustup >/dev/null || flock $(TOOLS) rustup --quiet target add $(1)
+
+# Profile-guided optimization. A profile suits only the target that recorded it, so the other targets get none.
+PGO_PROFILE := $(TARGET)/pgo/quorlock.profdata
+$(PGO_PROFILE): $(CORE) $(NODE_SOURCES) $(call sources,bindings-python) | setup-redis
+	$(REQUIRE_GIT)
+	tools/release/train.sh $@
+
+.PHONY: linux-pgo
+linux-pgo: $(PGO_PROFILE) # like `make linux` for this machine, with profile-guided optimization
+	RUSTFLAGS=-Cprofile-use=$(abspath $<) $(MAKE) linux PROFILE=release TRIPLE=$(HOST_TRIPLE)
 
 # The oldest glibc that Rust supports is 2.17, and pip calls it manylinux2014.
 .PHONY: linux
@@ -71,7 +82,8 @@ dist: setup-build wheel npm clib cli ## build all packages for this machine into
 
 .PHONY: dist-all
 dist-all: setup-arm ## build the release packages for every Linux target into target/packages
-	for triple in $(LINUX); do $(MAKE) linux TRIPLE=$$triple; done
+	$(MAKE) linux-pgo
+	for triple in $(filter-out $(HOST_TRIPLE),$(LINUX)); do $(MAKE) linux TRIPLE=$$triple; done
 	for triple in $(filter %-musl,$(LINUX)); do $(MAKE) command-archive TRIPLE=$$triple; done
 	$(MAKE) sources npm-packages java-packages checksums
 	@cd $(PACKAGES) && du -h --apparent-size */*

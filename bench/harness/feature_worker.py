@@ -43,6 +43,7 @@ def is_compiler(thread: Path) -> bool:
 class FeatureWorker:
     def __init__(self, stack: ExitStack, command: list[str], server_pid: int) -> None:
         self.process, self.server_pid = Process(stack, *command), server_pid
+        stack.callback(self.process.finish)
         self.compiled: set[str | int] = set()
         self.info = str(self.receive()["info"])
         threads = Path(f"/proc/{self.process.child.pid}/task").iterdir() if command[0] == "java" else ()
