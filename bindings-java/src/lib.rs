@@ -34,10 +34,6 @@ use jni::objects::{JByteArray, JClass};
 use std::panic::catch_unwind;
 use value::Value;
 
-/// Serves only this library's Rust code. Most of a call's memory is freed on another thread, where the system's `malloc` is slow.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// Implements `Native.invoke`.
 ///
 /// A success without a value is null, so a full Java heap cannot hide that a call has started. If there is no memory for another result,
