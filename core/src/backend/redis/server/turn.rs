@@ -22,10 +22,7 @@ impl ServerState {
         self.await_credentials().await;
         let permit = self.admit(call).await;
         let answer = match self.join_turn(call) {
-            Some(answer) => {
-                let _counted = self.process.count_shared_call();
-                answer.await.unwrap_or_else(|_| Answer::Failed(connection_lost()))
-            }
+            Some(answer) => answer.await,
             None => Answer::SendAlone(Progress::default()),
         };
         match answer {
@@ -42,7 +39,7 @@ impl ServerState {
     }
 
     /// Queues the call until the turn ends, unless it cannot share a request or is unlikely to find company.
-    fn join_turn(&self, call: &Arc<Call>) -> Option<oneshot::Receiver<Answer>> {
+    fn join_turn(&self, call: &Arc<Call>) -> Option<impl Future<Output = Answer> + use<>> {
         if !list::can_share(call) {
             return None;
         }
@@ -54,9 +51,14 @@ impl ServerState {
             let this = self.this.upgrade()?;
             self.process.spawn(async move { this.end_turn() });
         }
+        // The request counts for the first call. If that counted twice, one caller on a quorum would make the process busy.
+        let counted = (!queue.is_empty()).then(|| self.process.count_shared_call());
         let (answer, receiver) = oneshot::channel();
         queue.push(QueuedCall { call: call.clone(), answer });
-        Some(receiver)
+        Some(receiver.map(move |answer| {
+            drop(counted);
+            answer.unwrap_or_else(|_| Answer::Failed(connection_lost()))
+        }))
     }
 
     /// Puts the queued calls on the connection. The queue stays locked meanwhile, so that no other thread's call overtakes them.
