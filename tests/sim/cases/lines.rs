@@ -89,8 +89,8 @@ fn a_waiter_costs_three_commands_and_is_served_in_order() {
             drop(held);
             takes(duration, assert_all_served(tasks)).await;
             assert_eq!(*served.borrow(), Vec::from_iter(0..100));
-            // The rest are first attempts, and scripts that the server did not have yet. A few calls share a request.
-            assert!((295..=310).contains(&(scripts() - before)), "{} commands", scripts() - before);
+            // The rest are first attempts, and scripts that the server did not have yet.
+            assert!((300..=310).contains(&(scripts() - before)), "{} commands", scripts() - before);
         });
     }
 }

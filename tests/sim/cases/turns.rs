@@ -27,10 +27,11 @@ async fn try_all(client: &Client, names: &[&str]) -> Vec<Result<Lease>> {
 #[test]
 fn like_calls_share_a_script_and_take_one_round_trip() {
     cases(ONE_AND_THREE, async || {
-        let (client, start) = (warm_client().await, now() - 1);
+        let client = warm_client().await;
+        let before = server(0).requests();
         let leases = takes(2..=2, try_all(&client, &["a", "b", "c", "d", "e"])).await;
         assert!(leases.iter().all(Result::is_ok));
-        assert_eq!(scripts_after(server(0), start), ["acquire", "acquire"]);
+        assert_eq!(server(0).requests() - before, 2);
     });
 }
 

@@ -57,6 +57,8 @@ pub struct Node {
     pub tracking: Vec<usize>,
     /// In a scripted case: the time and the name of each command or script that it has run.
     pub commands: Vec<(Us, String)>,
+    /// How many requests have carried those commands. A list carries several.
+    pub requests: usize,
 }
 
 impl Node {
@@ -99,6 +101,7 @@ impl Node {
                 is_saving: false,
                 tracking: Vec::new(),
                 commands: Vec::new(),
+                requests: 0,
             }
         };
         (0..plan.nodes() + sentinels).map(node).collect()
@@ -177,7 +180,9 @@ impl World {
         });
         if self.plan.scripted && !matches!(&reply, Reply::Error(why) if why.starts_with("NOSCRIPT")) {
             let name = self.script_name(command).map_or_else(|| command[0].escape_ascii().to_string(), str::to_owned);
-            self.nodes[node].commands.push((now(), name));
+            let list = self.script_file(command).and_then(|file| lists::calls_of(file, command));
+            self.nodes[node].commands.extend(vec![(now(), name); list.map_or(1, |calls| calls.len())]);
+            self.nodes[node].requests += 1;
         }
         if command[0] == b"SUBSCRIBE" && self.serves(node, "a") {
             self.record_event(Event::Subscribed { process: self.connections[id].process, connection: id });

@@ -218,9 +218,14 @@ impl Server {
     }
 
     /// Returns the time and the name of each command that the server has answered. A script has the name of its file, such as `acquire`,
-    /// `extend` or `release`.
+    /// `extend` or `release`. Each call in a list of acquires or releases counts as a command.
     pub fn commands(self) -> Vec<(Millis, String)> {
         self.node(|node| node.commands.iter().map(|(at, name)| (millis(*at), name.clone())).collect())
+    }
+
+    /// Returns how many requests have carried those commands.
+    pub fn requests(self) -> usize {
+        self.node(|node| node.requests)
     }
 
     /// Lets `time` pass, and returns when the server answered this [command](Server::commands) meanwhile.
