@@ -76,6 +76,7 @@ fn a_flush_of_another_database_delays_and_restores_nothing() {
         advance(secs(3)).await;
         server(0).flush_other_database();
         advance(ms(10)).await;
+        assert!(logged("the database was flushed").is_empty(), "it counts as a flush");
         release(&takes(2..=2, client.lock("b").acquire()).await.unwrap()).await;
         server(0).delete("lock:{a}");
         assert!(lease.confirm().await.is_err(), "it was restored");
