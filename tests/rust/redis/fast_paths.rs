@@ -375,7 +375,10 @@ impl History {
                 (self.effect(0, &fast, keys, &words[1..]), self.effect(1, &general, keys, &words[1..]));
             self.allow_differences(words[0], &mut fast, &general);
             self.positions.extend(
-                fast.reply.iter().filter(|reply| words[0].starts_with("take") && reply[6] != 0).map(|reply| reply[6].to_string()),
+                fast.reply
+                    .iter()
+                    .filter(|reply| words[0].starts_with("take") && reply[6] != 0)
+                    .map(|reply| reply[6].to_string()),
             );
             prop_assert_eq!(fast, general, "with and without the fast paths: {:?}", words);
         } else {
