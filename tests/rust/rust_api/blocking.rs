@@ -49,7 +49,7 @@ fn every_async_method_has_a_blocking_one() {
 
     // Only the types of the bindings and the simulation may wait without having a blocking form.
     let async_only: BTreeSet<_> = others.into_iter().filter(|method| async_api[*method]).map(owner).collect();
-    assert_eq!(Vec::from_iter(async_only), ["Listing", "PlainLock", "PlainWatch", "Process"]);
+    assert_eq!(Vec::from_iter(async_only), ["Flight", "Listing", "PlainLock", "PlainWatch", "Process"]);
 }
 
 #[test]
