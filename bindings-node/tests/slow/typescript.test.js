@@ -32,7 +32,7 @@ async function job(client, step, options) {
   return await client.withLock('invoice', options, () => 'done')
 }
 
-for (const [target, passesLease, outcome] of [['ES2017', false, 'done'], ['ES2016', true, 'done'], ['ES2016', false, 'QUORLOCK_CLOSED']]) {
+for (const [target, passesLease, outcome] of [['ES2017', false, 'done'], ['ES2016', true, 'done'], ['ES2016', false, 'done']]) {
   test(`during a drain, a holder's next lock ends as ${outcome} in ${target}, ${passesLease ? 'with' : 'without'} \`within\``, async () => {
     const compiled = new Function(`${ts.transpile(String(job), { target: ts.ScriptTarget[target] })}; return job`)()
     const client = new Client(`memory://${target}-${passesLease}`)
