@@ -227,7 +227,7 @@ fn utf8<'a>(parameter: &str, bytes: &'a [u8]) -> Result<&'a str> {
 /// `buffer` is NULL (as `len` = 0), or has `len` writable bytes.
 pub(crate) unsafe fn copy_out(text: &str, buffer: *mut c_char, len: usize) -> usize {
     if !buffer.is_null() && len > 0 {
-        let fits = (0..=text.len().min(len - 1)).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
+        let fits = text.floor_char_boundary(len - 1);
         // SAFETY: `fits` bytes and the NUL are at most `len`, and the caller's buffer does not overlap our strings.
         unsafe {
             std::ptr::copy_nonoverlapping(text.as_ptr(), buffer.cast::<u8>(), fits);

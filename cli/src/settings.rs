@@ -236,7 +236,7 @@ fn usage(message: impl Display) -> Failure {
 /// Removes surrounding whitespace, a byte order mark and one pair of quotes.
 fn clean(text: &str) -> &str {
     let text = text.trim_start_matches('\u{feff}').trim();
-    QUOTES.iter().find_map(|quote| text.strip_prefix(*quote)?.strip_suffix(*quote)).unwrap_or(text).trim()
+    QUOTES.iter().find_map(|quote| text.strip_circumfix(*quote, *quote)).unwrap_or(text).trim()
 }
 
 fn variable(name: &str) -> Result<Option<String>, Failure> {

@@ -18,8 +18,8 @@ use tokio::time::sleep;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// How long a registration outlives a client that crashes.
-pub(crate) const TTL: Duration = Duration::from_secs(25 * 3600);
-const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
+pub(crate) const TTL: Duration = Duration::from_hours(25);
+const RENEW_INTERVAL: Duration = Duration::from_hours(1);
 /// The retry interval if the server is loading, read-only or out of memory.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 

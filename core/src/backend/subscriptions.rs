@@ -14,7 +14,7 @@ use tokio::time::Instant;
 /// How long a channel stays subscribed after its last subscriber has gone, so that the next waiter need not wait for a subscription.
 const LINGER: Duration = Duration::from_secs(5);
 /// How long to sleep while there are no channels.
-const IDLE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const IDLE_INTERVAL: Duration = Duration::from_hours(24);
 
 /// Returns a process-wide unique ID for a connection. Waiters compare it to notice that their messages now come over another connection.
 pub(crate) fn next_generation() -> u64 {

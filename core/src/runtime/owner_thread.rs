@@ -208,13 +208,6 @@ impl<F: Future> Future for WithOwner<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        /// Swaps the caller back, also after a panic.
-        struct RestoreOnDrop<'a>(&'a mut Option<OwnerThread>);
-        impl Drop for RestoreOnDrop<'_> {
-            fn drop(&mut self) {
-                swap(self.0);
-            }
-        }
         fn swap(caller: &mut Option<OwnerThread>) {
             let _ = CALLER.try_with(|slot| *caller = slot.replace(caller.take()));
         }
@@ -224,7 +217,8 @@ impl<F: Future> Future for WithOwner<F> {
             (&mut this.caller, Pin::new_unchecked(&mut this.work))
         };
         swap(caller);
-        let _restore = RestoreOnDrop(caller);
+        // Swaps the caller back, also after a panic.
+        let _restore = std::mem::DropGuard::new(caller, swap);
         work.poll(cx)
     }
 }

@@ -6,7 +6,7 @@ use crate::lease::handle::Lease;
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 
-pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+pub(super) const DAY: Duration = Duration::from_hours(24);
 
 /// The longest TTL of a lease that may claim.
 const MAX_TTL: Duration = DAY;

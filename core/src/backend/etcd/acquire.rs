@@ -29,7 +29,7 @@ use tokio::time::{Instant, timeout};
 
 /// The longest delay that a reply asks for. `wait_queue/position.rs` checks sooner.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 /// How long a new holder waits at least for the keep-alive of a reused lease after its write, before it moves to a new lease.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(50);
 

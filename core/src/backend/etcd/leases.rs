@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 const MAX_IDLE: usize = 64;
 /// A lease with a longer TTL is revoked after use, because it would stay on the server for too long.
-const MAX_IDLE_TTL: Duration = Duration::from_secs(24 * 3600);
+const MAX_IDLE_TTL: Duration = Duration::from_hours(24);
 /// An idle lease is not reused if it expires within this time.
 const MIN_REMAINING: Duration = Duration::from_millis(500);
 

@@ -265,7 +265,7 @@ impl DatabaseSession for Etcd {
     async fn scan_values(&self, prefix: &str, suffix: &str) -> DbResult<Vec<String>> {
         let all = format!("{prefix}\0").into()..with_prefix(prefix).end;
         let entries = self.grpc.run(Txn::default().list(&all)).await?.entries;
-        let names = entries.iter().filter_map(|entry| entry.key.strip_prefix(prefix)?.strip_suffix("/v"));
+        let names = entries.iter().filter_map(|entry| entry.key.strip_circumfix(prefix, "/v"));
         let keys = names.map(|name| format!("{prefix}{}", percent_decode_str(name).decode_utf8_lossy()));
         Ok(keys.filter(|key| key.ends_with(suffix)).collect())
     }

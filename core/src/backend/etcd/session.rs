@@ -64,7 +64,7 @@ impl Etcd {
     /// Returns the etcd key `KEY/last`. Slashes after the prefix are escaped, or one lock's entries would be in the range of another's.
     pub(super) fn path(&self, key: &str, last: &str) -> String {
         let prefix = &self.database.setup.settings.prefix;
-        format!("{prefix}{}/{last}", key.strip_prefix(prefix).unwrap_or(key).replace('%', "%25").replace('/', "%2F"))
+        format!("{prefix}{}/{last}", key.trim_prefix(prefix).replace('%', "%25").replace('/', "%2F"))
     }
 
     pub(super) fn holder_key(&self, contender: Contender) -> String {

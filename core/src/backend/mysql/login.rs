@@ -58,7 +58,7 @@ impl Greeting {
             let (nonce, plugin) =
                 rest.split_at_checked(fields[8].saturating_sub(8).max(13).into()).unwrap_or((rest, &[]));
             greeting.nonce.extend(nonce);
-            greeting.default_plugin = Plugin::from_name(plugin.strip_suffix(&[0]).unwrap_or(plugin));
+            greeting.default_plugin = Plugin::from_name(plugin.trim_suffix(&[0]));
         }
         Some(greeting)
     }

@@ -119,7 +119,7 @@ fn unwrap_script_error(detail: &str) -> Option<(&str, &str)> {
     while let Some((_line, rest)) = inner.strip_prefix("@user_script:").and_then(|rest| rest.split_once(": ")) {
         inner = rest;
     }
-    let inner = inner.strip_prefix('-').unwrap_or(inner);
+    let inner = inner.trim_prefix('-');
     let is_code = |word: &str| word.len() > 2 && word.bytes().all(|byte| byte.is_ascii_uppercase());
     Some(inner.split_once(' ').filter(|(word, _)| is_code(word)).unwrap_or(("ERR", inner)))
 }
@@ -173,7 +173,7 @@ pub(crate) fn classify_reply(error: &RedisError, returned: bool) -> BackendError
     if script_aborted || !code.is_some_and(is_from_our_script) {
         detail = raised.unwrap_or(detail).trim();
         // Redis 8 and Valkey 9 add this prefix when the ACL denies a command in a script.
-        detail = detail.strip_prefix("ACL failure in script: ").unwrap_or(detail);
+        detail = detail.trim_prefix("ACL failure in script: ");
         // An unknown command comes with its arguments: a password (HELLO, AUTH) or an owner token.
         detail = detail.split(", with args beginning with").next().unwrap_or_default();
     }

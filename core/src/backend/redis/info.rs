@@ -14,7 +14,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 /// The TTL of the key that records a promotion. Each connection that reads the key renews it.
-const PROMOTION_KEY_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
+const PROMOTION_KEY_TTL: Duration = Duration::from_hours(30 * 24);
 
 /// The fields of INFO that the client uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -184,7 +184,7 @@ pub(super) fn has_flag(flags: &str, wanted: &str) -> bool {
 
 pub(crate) fn into_string(value: Value) -> String {
     match value {
-        Value::BulkString(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Value::BulkString(bytes) => String::from_utf8_lossy_owned(bytes),
         Value::VerbatimString { text, .. } => text,
         _ => String::new(),
     }

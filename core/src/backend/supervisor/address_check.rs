@@ -25,7 +25,7 @@ const CONFIRMATIONS_IF_BALANCED: u32 = 20;
 const NEW_SERVER_TIME: Duration = Duration::from_secs(60);
 /// A switch and its rollback are followed without delay. Further moves suggest a balancer that prefers the least loaded server.
 const FREE_MOVES: u32 = 2;
-const MAX_DAMPING: Duration = Duration::from_secs(24 * 3600);
+const MAX_DAMPING: Duration = Duration::from_hours(24);
 /// After this many intervals in which no check has found another server, earlier findings and moves are forgotten.
 const FORGET_AFTER: u32 = 30;
 

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 const MAX_RELEASES: usize = 8192;
 /// How many rollbacks a client remembers apart from those, and for how long.
 const MAX_ROLLBACKS: usize = 2048;
-pub(crate) const ROLLBACK_RETENTION: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const ROLLBACK_RETENTION: Duration = Duration::from_hours(24);
 /// The average room for a token and a key, in bytes.
 const BYTES_PER_RELEASE: usize = 128;
 /// How many releases are in flight together. The client's other calls wait behind them.

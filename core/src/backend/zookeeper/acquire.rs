@@ -26,7 +26,7 @@ use futures_util::future::{try_join, try_join3};
 use std::time::Duration;
 
 /// How long readers get the last writer's fence.
-const LAST_WRITER_TTL: Duration = Duration::from_secs(3600);
+const LAST_WRITER_TTL: Duration = Duration::from_hours(1);
 /// Sequence numbers have 31 bits, and no longer give the order once they overflow.
 const MAX_POSITION: i64 = 2_000_000_000;
 /// How often a contender tries to take an unused lock without joining the queue. A distant client can lose that race to near ones every time.

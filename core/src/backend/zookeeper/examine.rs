@@ -18,7 +18,7 @@ pub(super) async fn examine_member(database: &Database, node: Node) -> Vec<Findi
         stream.flush().await.map_err(|error| connect_error(&error))?;
         // A server may end TLS without a goodbye.
         let _ = stream.take(MAX_REPLY_BYTES).read_to_end(&mut reply).await;
-        Ok(String::from_utf8_lossy(&reply).into_owned())
+        Ok(String::from_utf8_lossy_owned(reply))
     };
     // One at a time, because each takes one of this host's connections.
     let reachable = step(ask("srvr")).await.map_or_else(|error| unusable(&error.cause), serving);

@@ -2,6 +2,7 @@
 
 use crate::error::LostReason;
 use crate::runtime::{events, sync::Locked, sys::SignalMask};
+use std::mem::DropGuard;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
@@ -34,15 +35,9 @@ struct Slot {
 
 /// Makes `function` run with the signal mask of the calling thread. Our threads block all signals, so `raise` would do nothing there.
 pub(in crate::lease) fn with_callers_signal_mask(function: LossFn) -> LossFn {
-    struct Restore(SignalMask);
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            self.0.apply();
-        }
-    }
     let mask = SignalMask::current();
     Box::new(move |reason| {
-        let _restore = Restore(mask.apply());
+        let _restore = DropGuard::new(mask.apply(), |previous| _ = previous.apply());
         function(reason);
     })
 }

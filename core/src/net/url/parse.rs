@@ -63,7 +63,7 @@ fn parse_url(text: &str, overrides: Overrides<'_>) -> Result<Address, Reason> {
     // Docker's env files keep the quotes around a value.
     let text = trimmed.trim_matches(['"', '\'']).trim();
     // A libpq string may end in a quote of its own.
-    let unquoted = ['"', '\''].iter().find_map(|quote| trimmed.strip_prefix(*quote)?.strip_suffix(*quote));
+    let unquoted = ['"', '\''].iter().find_map(|quote| trimmed.strip_circumfix(*quote, *quote));
     if let Some(address) = database::parse_dsn(unquoted.unwrap_or(trimmed).trim(), overrides) {
         return address;
     }

@@ -393,7 +393,7 @@ mod tests {
 
     /// Returns the limits whose bits are set. The last one is strict.
     fn parts(bits: u8) -> Vec<Part> {
-        let rate = Rate { limit: 10, per: Duration::from_secs(3600), ..Rate::default() };
+        let rate = Rate { limit: 10, per: Duration::from_hours(1), ..Rate::default() };
         let part = |bit: u8| Part { key: bit.to_string(), rate, strict: bit == 2, weight: 1, account: Arc::default() };
         (0..3).filter(|bit| bits >> bit & 1 == 1).map(part).collect()
     }

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long the state outlives the last run. It covers a yearly job.
-const RETENTION: Duration = Duration::from_secs(400 * 24 * 3600);
+const RETENTION: Duration = Duration::from_hours(400 * 24);
 /// It is reserved, so no other name has a key that ends in it.
 pub(super) const RECORD_SUFFIX: &str = "result:result";
 

@@ -89,7 +89,7 @@ impl Sockets {
 }
 
 /// Cannot be constructed on these platforms.
-pub(crate) struct Poller(std::convert::Infallible);
+pub(crate) struct Poller(!);
 
 impl Poller {
     pub(crate) fn watch_sockets(&self, _: bool) {}

@@ -18,7 +18,6 @@ use crate::runtime::sys;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ProtocolVersion, PushInfo, PushKind, RedisConnectionInfo, Value};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -214,7 +213,7 @@ impl Connector {
         if protocol != ProtocolVersion::RESP2 {
             let (on_message, pushes) = (self.on_message.clone(), self.pushes.clone());
             let on_flush = self.on_flush.clone();
-            config = config.set_push_sender(move |push: PushInfo| -> Result<(), Infallible> {
+            config = config.set_push_sender(move |push: PushInfo| -> Result<(), !> {
                 if push.kind == PushKind::Invalidate {
                     on_flush();
                 }

@@ -11,7 +11,6 @@ use crate::backend::redis::script::{Call, TOUCH};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use redis::{Pipeline, Value};
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::vec::IntoIter;
@@ -174,7 +173,7 @@ impl Replication {
     }
 
     /// With `io-threads`, Redis 8.6 notices a replica's acknowledgement only when something wakes its main thread, or after 100 ms.
-    async fn keep_primary_awake(&self) -> Infallible {
+    async fn keep_primary_awake(&self) -> ! {
         let began = Instant::now();
         loop {
             sleep((began.elapsed() / 4).clamp(PING_INTERVAL.0, PING_INTERVAL.1)).await;

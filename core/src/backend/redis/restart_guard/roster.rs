@@ -23,9 +23,9 @@ pub(super) const UNAVAILABLE: Risk = Risk::new(
 )
 .fenced();
 
-const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
+const TTL: Duration = Duration::from_hours(30 * 24);
 /// An unchanged roster is written again at this age, so that it does not expire.
-const REWRITE_AFTER: Duration = Duration::from_secs(24 * 3600);
+const REWRITE_AFTER: Duration = Duration::from_hours(24);
 
 /// The key is next to the client registrations. Quorums of different sizes have different keys, so that servers can be added.
 pub(super) fn key(prefix: &str, servers: usize) -> String {

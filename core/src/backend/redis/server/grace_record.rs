@@ -28,7 +28,7 @@ const FLUSH_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// A server counts as just started if it reports an uptime of up to 3 s. [`Info::uptime`] is a second less.
 const JUST_STARTED: Duration = Duration::from_secs(2);
 /// A new connection renews the record after half of this time.
-const RECORD_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
+const RECORD_TTL: Duration = Duration::from_hours(30 * 24);
 
 /// The reply to a GET of the record.
 type Stored = Result<Option<String>, BackendError>;
