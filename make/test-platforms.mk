@@ -53,7 +53,8 @@ test-worker-threads: $(PYTEST_NEEDS) setup-databases npm # run the scenarios in 
 .PHONY: test-free-threaded test-runtimes
 test-free-threaded: setup-redis setup-tls $(TOOLS)/.made testbed # run the Python tests without the GIL, on 3.14t, which is conda-forge's newest
 	rm -rf $(TARGET)/free-threaded
-	$(call free_threaded_build,tests/platforms,3.14) --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(TARGET)/free-threaded
+	$(call free_threaded_build,tests/platforms,3.14) --quiet --profile $(PROFILE) $(FOR_PYTHON_3.14) \
+	  --manifest-path bindings-python/Cargo.toml --out $(TARGET)/free-threaded
 	tests/platforms/free_threaded.sh $(TARGET)/free-threaded/*.whl -m 'not timing'
 	tests/platforms/free_threaded.sh $(TARGET)/free-threaded/*.whl -m timing
 

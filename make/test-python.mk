@@ -32,11 +32,18 @@ $(TARGET)/orms/.$(PROFILE): $(DIST)/.npm $(TARGET)/orms/.made
 	tar -xzf $(DIST)/*.tgz --strip-components 1 -C $(@D)/node_modules/quorlock
 	@touch $@
 
+# The published wheel does not load on Python 3.14, so a test for which conda-forge has no 3.15 builds its own with this flag.
+FOR_PYTHON_3.14 := --features pyo3/abi3-py314
+
 # uWSGI embeds libpython, and conda-forge has that only up to 3.14. Only slow tests use it.
 .PHONY: $(TARGET)/uwsgi
-$(TARGET)/uwsgi: setup-build
+$(TARGET)/uwsgi: setup-build $(TOOLS)/.made
 	tools/conda.sh $@ 'python ==3.14.8 *_cp314' 'libpython ==3.14.8' pip
 	CC=gcc LDFLAGS=-Wl,-rpath,$(abspath $@)/lib $@/bin/python -m pip install --quiet --disable-pip-version-check --root-user-action ignore uwsgi==2.0.31
+	rm -rf $@/wheel $@/quorlock
+	PYO3_CONFIG_FILE=$(abspath tests/integrations/pyo3-uwsgi.txt) $(TOOLS)/bin/maturin build --quiet --profile $(PROFILE) $(FOR_PYTHON_3.14) \
+	  --manifest-path bindings-python/Cargo.toml --out $@/wheel
+	$(PYTHON) -m zipfile --extract $@/wheel/*.whl $@/quorlock
 
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.
 PYTEST := env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup

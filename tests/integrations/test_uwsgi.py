@@ -74,8 +74,8 @@ def test_each_worker_logs_its_loss_and_forgets_its_ended_spans(start, pool, tmp_
     (tmp_path / "app.py").write_text(APPLICATION + (LOCK_DURING_IMPORT if option else IDLE_AFTER_IMPORT))
     address = f"{HOST}:{free_port()}"
     options = ["--master", "--enable-threads", "--need-app", "--processes", WORKERS, *([f"--{option}"] if option else [])]
-    # uWSGI has a Python of its own. The wheel has the stable ABI, and OpenTelemetry is pure Python.
-    packages = {"PYTHONHOME": str(HOME), "PYTHONPATH": sysconfig.get_path("purelib"), "PYTHONDONTWRITEBYTECODE": "1"}
+    # uWSGI has a Python of its own, with its own build of quorlock. OpenTelemetry is pure Python.
+    packages = {"PYTHONHOME": str(HOME), "PYTHONPATH": f"{HOME / 'quorlock'}:{sysconfig.get_path('purelib')}", "PYTHONDONTWRITEBYTECODE": "1"}
     server = start(HOME / "bin/uwsgi", *options, "--http-socket", address, "--module", "app", WORKERS=str(WORKERS), **packages)
     server.expect(f"spawned uWSGI worker {WORKERS}")
 

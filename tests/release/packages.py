@@ -32,7 +32,7 @@ for package in sys.argv[1:]:
     names = content(package)
     needed, allowed = next(expected for end, expected in EXPECTED.items() if package.endswith(end))
     if package.endswith(".whl"):
-        if "-cp314-abi3-" not in package:
+        if "-cp315-abi3-" not in package:
             sys.exit(f"{package}: one wheel is to do for every supported Python")
         needed = needed | {f"quorlock-{Path(package).name.split('-')[1]}.dist-info/licenses/{name}" for name in LICENCES | {"LICENSE-THIRD-PARTY"}}
     if missing := needed - names:

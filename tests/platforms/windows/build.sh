@@ -22,7 +22,7 @@ export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
 options=(--profile ci --target "$triple")
 scenarios=$(cargo build "${options[@]}" -p quorlock-c -p quorlock-cli -p quorlock-node -p quorlock-java -p quorlock-windows-tests \
     --lib --bins --test scenarios --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*scenarios-[^"]*\)".*/\1/p')
-target/tools/bin/maturin build --quiet "${options[@]}" --manifest-path bindings-python/Cargo.toml --out "$work/packages"
+target/tools/bin/maturin build --quiet "${options[@]}" --features pyo3/abi3-py314 --manifest-path bindings-python/Cargo.toml --out "$work/packages"
 # Without their symbols, the files load faster under Wine.
 for file in quorlock.dll quorlock.exe testbed-relay.exe windows-holder.exe; do x86_64-w64-mingw32-strip "$built/$file" -o "$work/bin/$file"; done
 x86_64-w64-mingw32-strip "$scenarios" -o "$work/bin/scenarios.exe"
