@@ -49,7 +49,7 @@ const FAST_PATHS: [FastPath; 11] = [
     FastPath {
         name: "end of the queue",
         file: "acquire.lua",
-        switch: ["if joins_at_end and", "if false and"],
+        switch: ["if joins_at_end then", "if false then"],
         commit: "local free_in_ms = redis.call('PTTL', lock_key)",
         condition: "true",
     },

@@ -108,6 +108,7 @@ const VALUES: &[&str] = &[
     "HSET|HMGET|HDEL|LPUSH|RPUSH|SADD|SREM|ZREM $key $value $value",
     "INCRBY|DECRBY|PEXPIRE $key -1|0|7|500",
     "HINCRBY|ZADD|LRANGE|ZRANGE|ZRANGEBYSCORE $key -9|-1|0|1|7 -9|-1|0|1|7",
+    "ZADD $key NX -1|0|7 -1|0|7",
     "pass 1|500",
 ];
 

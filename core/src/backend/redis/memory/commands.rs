@@ -228,6 +228,10 @@ impl Content {
             (Set(set), "SREM", [_, ..]) => count(args, |member| set.remove(member)),
             (Set(set), "SISMEMBER", [_]) => count(args, |member| set.contains(member)),
             (Set(set), "SMEMBERS", []) => strings(&*set),
+            (Sorted(set), "ZADD", [option, number, member]) if option.eq_ignore_ascii_case(b"NX") => {
+                let score = score(number)?;
+                count(&[member], |member| !set.contains_key(*member) && set.insert(member.to_vec(), score).is_none())
+            }
             (Sorted(set), "ZADD", _) => {
                 let added = pairs(args)?.iter().map(|[number, member]| Ok((member, score(number)?)));
                 let added = added.collect::<CommandResult<Vec<_>>>()?;

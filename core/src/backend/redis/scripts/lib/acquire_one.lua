@@ -6,12 +6,12 @@ local token, ttl_ms, fence_ttl_ms, label, if_busy, ticket, window_ms, prefix, in
 -- queued_reply(). If the lock is the only key, there is no queue to read.
 local owner, may_have_queue = redis.pcall('GET', lock_key), key_count ~= 1
 local joins_at_end = if_busy == IF_BUSY_QUEUE and ticket == '0' and inquire ~= '1' and type(owner) == 'string' and owner ~= token
-if joins_at_end and not (may_have_queue and redis.pcall('ZSCORE', queue_key, token)) then
-  local last_ticket = may_have_queue and tonumber(redis.call('ZRANGE', queue_key, '-1', '-1', 'WITHSCORES')[2] or '0') or 0
+if joins_at_end then
+  local last_ticket = may_have_queue and tonumber(redis.pcall('ZRANGE', queue_key, '-1', '-1', 'WITHSCORES')[2] or '0') or 0
   local time = redis.call('TIME')
-  local now = time[1] * 1000000 + time[2]
-  if last_ticket + 1 <= now then
-    redis.call('ZADD', queue_key, time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6)), token)
+  local now, now_string = time[1] * 1000000 + time[2], time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
+  -- A token that is queued already, and any error, are left to enqueue().
+  if last_ticket + 1 <= now and redis.pcall('ZADD', queue_key, 'NX', now_string, token) == 1 then
     local free_in_ms = redis.call('PTTL', lock_key)
     local queue_ttl_ms = (free_in_ms < 0 and MAX_CHECK_INTERVAL_MS or free_in_ms) + QUEUE_MARGIN_MS
     if not may_have_queue or redis.call('PTTL', queue_key) < queue_ttl_ms then
