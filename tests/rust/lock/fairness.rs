@@ -2,7 +2,7 @@
 
 use crate::support::waiters::{
     client_with_long_window, delete_lock, eventually_listening, fence_of, hold_on_all, on_one_and_on_three, queue_up,
-    queue_up_process, token_at,
+    queue_up_process, stall_proof_client, token_at,
 };
 use crate::support::{assert_no_keys_remain, client, urls};
 use quorlock_tests::{eventually, ms};
@@ -42,7 +42,7 @@ fn waiters_of_all_processes_are_served_in_fifo_order() {
 #[test]
 fn every_waiter_of_a_client_has_its_own_queue_entry() {
     on_one_and_on_three(|servers| {
-        let [holder, others] = std::array::from_fn(|_| client(urls(servers)));
+        let [holder, others] = std::array::from_fn(|_| stall_proof_client(urls(servers)));
         let names = ["b", "a", "a", "a"];
         let held = ["a", "b"].map(|name| hold_on_all(servers, &holder, name));
         let waiters = names.iter().zip([1, 1, 2, 3]).map(|(name, place)| queue_up(servers, &others, name, place));

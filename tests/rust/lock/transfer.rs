@@ -1,6 +1,6 @@
 //! Transferring a lease with `export` and `adopt`. There is never more than one adopter, and the fence stays the same.
 
-use crate::support::{LONG, async_client_of, options_with_timeout, start_call};
+use crate::support::{LONG, async_client_of, async_client_with_long_timeout, options_with_timeout, start_call};
 use quorlock::{Client, ErrorKind, Lease, LostReason, Outcome, Wait};
 use quorlock_tests::{
     Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
@@ -15,11 +15,12 @@ async fn take(client: &Client) -> Lease {
 
 #[test]
 fn an_adopted_lease_keeps_its_fence_and_is_renewed() {
-    for n in [1, 2, 3] {
+    let with_servers = |n: usize| {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
-            let (a, b) = (async_client_of(&servers), async_client_of(&servers));
-            let exported = a.lock("job").ttl(TTL).label("nightly ü").acquire().await.unwrap();
+            let [a, b] = [(); 2].map(|()| async_client_with_long_timeout(&servers));
+            let start = Instant::now();
+            let exported = a.lock("job").ttl(LONG).label("nightly ü").acquire().await.unwrap();
             let export = exported.export().await.unwrap();
             assert!(!exported.held() && exported.remaining() == ms(0) && exported.released());
             assert_eq!((exported.lost_reason(), exported.wait_lost(None).await.unwrap()), (None, None));
@@ -37,16 +38,18 @@ fn an_adopted_lease_keeps_its_fence_and_is_renewed() {
 
             let taken = b.adopt(&export).await.unwrap();
             drop(exported);
-            assert_eq!((taken.name(), taken.ttl(), taken.held()), ("job", TTL, true));
-            assert!(taken.remaining() > ms(1500) && taken.remaining() < TTL, "{:?}", taken.remaining());
+            assert_eq!((taken.name(), taken.ttl(), taken.held()), ("job", LONG, true));
+            let remaining = taken.remaining();
+            assert!(remaining + start.elapsed() > LONG - ms(1500) && remaining < LONG, "{remaining:?}");
             let info = a.inspect("job").await.unwrap();
             assert_eq!((info.fence, info.holder.unwrap().label), (Some(taken.fence()), Some("nightly ü".to_owned())));
-            // The adopter renews the lease.
-            let until = Instant::now() + TTL + ms(500);
-            while Instant::now() < until {
+            // The adopter renews the lease, which moves its deadline.
+            let first_deadline = Instant::now() + taken.remaining();
+            while Instant::now() + taken.remaining() < first_deadline + LONG / 4 {
                 assert!(taken.held());
                 tokio::time::sleep(ms(50)).await;
             }
+            assert!(taken.held());
             taken.confirm().await.unwrap();
 
             for client in [&a, &b] {
@@ -59,9 +62,10 @@ fn an_adopted_lease_keeps_its_fence_and_is_renewed() {
             assert_eq!(again.fence(), taken.fence());
             assert!(again.release().await.unwrap());
             eventually("nothing is left", || servers.iter().all(|server| leftover_keys(server).is_empty()));
-            assert!(take(&a).await.fence() > taken.fence());
+            assert!(a.lock("job").acquire().await.unwrap().fence() > taken.fence());
         });
-    }
+    };
+    std::thread::scope(|scope| (1..=3).for_each(|n| drop(scope.spawn(move || with_servers(n)))));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Waiting for a lock: timeouts, what a wait costs, and what it leaves behind.
 
 use crate::support::crowd::{assert_no_overlap, crowd, leases};
-use crate::support::waiters::{eventually_waiting, hold_on_all, on_one_and_on_three};
+use crate::support::waiters::{eventually_waiting, hold_on_all, on_one_and_on_three, stall_proof_client};
 use crate::support::{HANG_LIMIT, LONG, client, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
@@ -13,14 +13,19 @@ use tokio::task::JoinSet;
 #[test]
 fn a_wait_that_ends_leaves_no_queue_entry_or_key() {
     on_one_and_on_three(|servers| {
-        let holder = client(urls(servers));
+        let holder = stall_proof_client(urls(servers));
         let held = hold_on_all(servers, &holder, "a");
         let ends: [fn(&Client); 3] = [|_| {}, Client::interrupt, |client| client.close(ms(0)).unwrap()];
         for (end, kind) in ends.into_iter().zip([ErrorKind::Busy, ErrorKind::Cancelled, ErrorKind::Closed]) {
-            let waiter = client(urls(servers));
+            let waiter = stall_proof_client(urls(servers));
+            waiter.ping(HANG_LIMIT).unwrap();
+            // Polling the queue would miss an entry whose wait ends while this thread is stalled.
+            let mut monitors: Vec<_> = servers.iter().map(Server::monitor).collect();
             let lock = waiter.lock("a").wait(if kind == ErrorKind::Busy { ms(3000) } else { ms(20_000) });
             let wait = std::thread::spawn(move || lock.acquire().err().unwrap().kind());
-            eventually_waiting(servers, "a", 1);
+            for monitor in &mut monitors {
+                eventually("it has entered the queue", || monitor.commands().iter().any(|seen| seen.args[0] == "ZADD"));
+            }
             end(&waiter);
             assert_eq!(wait.join().unwrap(), kind);
             eventually("it has left", || {

@@ -2,7 +2,7 @@
 
 use crate::redis::support::{assert_refused_immediately, spawn_waiter, warnings};
 use crate::support::locks::registrations;
-use crate::support::waiters::{client_with_long_window, hold_on_all, queue_up};
+use crate::support::waiters::{hold_on_all, queue_up, stall_proof_client, stall_proof_options};
 use crate::support::{HANG_LIMIT, client, urls};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
@@ -26,8 +26,7 @@ fn as_app(server: &Server) -> String {
 
 fn locks_work(server: &Server, url: &str, missing: &str) {
     assert_eq!(warnings(url), [""; 0]);
-    // A lease that starts on a handoff is lost if the machine stalls for a claim window.
-    let [holder, waiter] = std::array::from_fn(|_| client_with_long_window(vec![url.to_owned()]));
+    let [holder, waiter] = std::array::from_fn(|_| stall_proof_client(url));
     let held = holder.lock("a").acquire().unwrap();
     held.extend(None).unwrap();
     let wait = spawn_waiter(&waiter, "a");
@@ -39,9 +38,9 @@ fn locks_work(server: &Server, url: &str, missing: &str) {
     assert!(held.release().unwrap());
     let (lease, _) = wait.join().unwrap();
     assert!(lease.release().expect(missing));
-    assert!(holder.ping(ms(5000)).unwrap()[0].answer.is_ok(), "without {missing}");
+    assert!(holder.ping(HANG_LIMIT).unwrap()[0].answer.is_ok(), "without {missing}");
     quorlock_tests::run(async {
-        let client = quorlock::Client::with_options(url, options_for_ttl(ms(2000))).unwrap();
+        let client = quorlock::Client::with_options(url, stall_proof_options()).unwrap();
         let tx = client.atomic().begin(["k"], TransactionOptions::default()).unwrap();
         tx.attempt().await.unwrap();
         tx.read(&[b"GET", b"k"]).await.unwrap();

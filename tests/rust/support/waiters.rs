@@ -1,8 +1,8 @@
 //! Helpers that build a queue of waiters, on one server or on a quorum.
 
-use crate::support::{HANG_LIMIT, LONG, WORKER};
-use quorlock::ClientOptions;
+use crate::support::{HANG_LIMIT, LONG, WORKER, options_with_timeout};
 use quorlock::blocking::{Client, Lease};
+use quorlock::{ClientOptions, IntoUrls};
 use quorlock_tests::{
     Monitor, PipedProcess, Proxy, Server, Source, eventually, ms, options_for_ttl, wait_until_held_on_all,
 };
@@ -20,6 +20,15 @@ pub fn on_one_and_on_three(test: impl Fn(&[Server]) + Sync) {
 /// Returns a client whose claim window outlasts any test, so a handoff to a dead waiter makes the test fail.
 pub fn client_with_long_window(urls: Vec<String>) -> Client {
     Client::with_options(urls, ClientOptions { claim_window: Some(LONG), ..options_for_ttl(ms(2000)) }).unwrap()
+}
+
+/// Returns the options of a client that fails no request and misses no handoff while a loaded machine stalls. Its TTL must be [`LONG`].
+pub fn stall_proof_options() -> ClientOptions {
+    ClientOptions { claim_window: Some(LONG), ..options_with_timeout(LONG / 2) }
+}
+
+pub fn stall_proof_client(urls: impl IntoUrls) -> Client {
+    Client::with_options(urls, stall_proof_options()).unwrap()
 }
 
 /// Returns the tokens that wait for the lock `name`. A holder that has restored its lock on a server stays queued there until it releases.
