@@ -73,6 +73,8 @@ for end in "$logs"/*.end; do
     grep -q 'ended with 0$' "$end" && continue
     log=${end%.end}.log
     { grep -E -A 12 -m 2 '^ *not ok|^---- .* ----$|^E  |FAILED' "$log"; tail -n 12 "$log"; } | cut -c -300
+    # Some scenarios panic on purpose, and their backtraces come before the step that has failed.
+    grep -E -m 5 '\.scenario:[0-9]+: ' "$log" | cut -c -1000
     cat "$end"
 done
 grep -h 'ended with 0$' "$logs"/*.end
