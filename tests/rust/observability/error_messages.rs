@@ -1,6 +1,6 @@
 //! The wording of the errors and log events that users meet most often.
 
-use crate::support::timed;
+use crate::support::{HANG_LIMIT, options_with_timeout, timed};
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
 use quorlock_tests::{Server, events, eventually, ms, options_for_ttl};
@@ -46,9 +46,16 @@ fn a_quorum_error_reports_each_servers_cause_and_no_secret() {
     refusing.kill();
     held.cmd(&["SET", "lock:{a}", "their-token", "PX", "60000"]);
     let with_password = locked.url().replace("redis://", "redis://user:wrong-s3cret@");
-    let client = Client::with_options([refusing.url(), with_password, held.url()], options_for_ttl(ms(2000))).unwrap();
-    let (result, took) = timed(|| client.lock("a").wait(ms(500)).acquire());
-    let error = result.err().unwrap();
+    let client =
+        Client::with_options([refusing.url(), with_password, held.url()], options_with_timeout(HANG_LIMIT)).unwrap();
+    // The other two servers decide each attempt, so on a loaded machine the wait can end before the third has replied.
+    let mut attempt = None;
+    eventually("every server has replied", || {
+        let (result, took) = timed(|| client.lock("a").wait(ms(500)).acquire());
+        let (error, _) = attempt.insert((result.err().unwrap(), took));
+        error.servers().iter().all(|report| report.cause != "not answered yet")
+    });
+    let (error, took) = attempt.unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert_eq!(error.name(), Some("a"));
     assert!(error.attempts() >= 1);
