@@ -44,7 +44,7 @@ class Api:
 
         async def read() -> str | None:
             [(access, expires)] = self.db.execute("SELECT access, expires FROM tokens WHERE tenant = ?", [self.tenant])
-            return None if expires < time.time() + 60 or access == rejected else str(access)
+            return None if expires < time.time() or access == rejected else str(access)
 
         # A refresh uses up the refresh token, so its result must be saved. The outer shield keeps the lock if the caller is
         # cancelled, and the inner one finishes the work if the lease is lost.
@@ -53,10 +53,12 @@ class Api:
     async def refresh_and_save(self) -> str:
         [(old,)] = self.db.execute("SELECT refresh FROM tokens WHERE tenant = ?", [self.tenant])
         new = await asyncio.to_thread(send, f"{self.url}/token", {}, {"grant_type": "refresh_token", "refresh_token": old})
+        # A fixed margin would make `read` reject every new token whose lifetime is shorter than that.
+        expires = time.time() + 0.9 * new["expires_in"]
         # The condition keeps a holder that has stalled from overwriting a newer token.
         self.db.execute(
             "UPDATE tokens SET access = ?, refresh = ?, expires = ? WHERE tenant = ? AND refresh = ?",
-            [new["access_token"], new.get("refresh_token", old), time.time() + new["expires_in"], self.tenant, old],
+            [new["access_token"], new.get("refresh_token", old), expires, self.tenant, old],
         )
         return str(new["access_token"])
 

@@ -35,6 +35,7 @@ class Provider(http.server.ThreadingHTTPServer):
     def __init__(self):
         super().__init__(("127.0.0.1", 0), ProviderRequest)
         self.issued, self.reused, self.access, self.drops = 0, 0, None, False
+        self.lifetime = 3600
         self.refreshing, self.proceed = threading.Event(), threading.Event()
 
 
@@ -54,7 +55,7 @@ class ProviderRequest(http.server.BaseHTTPRequestHandler):
         else:
             provider.issued += 1
             provider.access = f"a{provider.issued}"
-            self.answer(200, {"access_token": provider.access, "refresh_token": f"r{provider.issued}", "expires_in": 3600})
+            self.answer(200, {"access_token": provider.access, "refresh_token": f"r{provider.issued}", "expires_in": provider.lifetime})
 
     def answer(self, status, body):
         self.send_response(status)
@@ -94,6 +95,12 @@ def oauth_refresh(_):
             output_of(impatient)
         assert db.execute("SELECT access, refresh FROM tokens").fetchall() == [("a3", "r3")]
         assert (provider.issued, provider.reused) == (3, 0)
+
+        # A token with a short lifetime is shared too.
+        db.execute("UPDATE tokens SET expires = 0")
+        provider.lifetime = 60
+        assert together(3, *command) == ["20 calls succeeded\n"] * 3
+        assert provider.issued == 4
         provider.shutdown()
         db.close()
 
