@@ -17,7 +17,9 @@ pub(crate) fn time(text: &str) -> Result<Duration, &'static str> {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
         Err(_) => with_units(&text).map(|time| if time == AVERAGE_YEAR { quorlock::MAX_DURATION } else { time }),
     };
-    let time = time.ok_or("expected a time such as 500ms, 30s, 5m or 1h30m")?;
+    let time = time.ok_or(
+        "expected a time such as 500ms, 30s, 5m or 1h30m: each unit once, the largest first, and a fraction only in the last term",
+    )?;
     if time > quorlock::MAX_DURATION { Err("must not be over a year (365 days)") } else { Ok(time) }
 }
 
