@@ -14,9 +14,11 @@ pub fn tokens(monitor: &mut Monitor) -> HashMap<String, HashSet<String>> {
             arg.split_once('.')
                 .is_some_and(|(id, secret)| id.len() == 32 && hex(id) && secret.len() >= 40 && hex(secret))
         };
-        if let Some(token) = seen.args.iter().find(is_token) {
-            let locks = seen.args.iter().filter(|arg| arg.starts_with("lock:{") && arg.ends_with('}'));
-            tokens.entry(token.clone()).or_default().extend(locks.cloned());
+        let sent: Vec<_> = seen.args.iter().filter(is_token).collect();
+        let locks = seen.args.iter().filter(|arg| arg.starts_with("lock:{") && arg.ends_with('}'));
+        // A shared request has one token for each lock, in the same order. Any other has one token for all.
+        for (token, lock) in sent.iter().cycle().zip(locks) {
+            tokens.entry(token.to_string()).or_default().insert(lock.clone());
         }
     }
     tokens
