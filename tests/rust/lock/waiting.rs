@@ -1,8 +1,8 @@
 //! Waiting for a lock: timeouts, what a wait costs, and what it leaves behind.
 
 use crate::support::crowd::{assert_no_overlap, crowd, leases};
-use crate::support::waiters::{eventually_waiting, hold_on_all, on_one_and_on_three, stall_proof_client};
-use crate::support::{HANG_LIMIT, LONG, client, urls};
+use crate::support::waiters::{hold_on_all, on_one_and_on_three, stall_proof_client};
+use crate::support::{HANG_LIMIT, LONG, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{PipedProcess, Server, Source, eventually, leftover_keys, ms, options_for_ttl, queue_length};
