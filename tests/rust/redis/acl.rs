@@ -47,7 +47,9 @@ fn locks_work(server: &Server, url: &str, missing: &str) {
         tx.queue(&[b"INCR", b"k"]).unwrap();
         assert!(tx.commit().await.unwrap(), "without {missing}");
     });
-    let warnings = warnings(url);
+    let mut warnings = warnings(url);
+    // A stall during the TCP handshake causes this one, before any command is sent.
+    warnings.retain(|warning| !warning.ends_with("no connection within 1000 ms"));
     let is_expected = |warning: &String| match missing {
         "hello" => warning.contains("RESP3"),
         "info" => warning.starts_with(WITHOUT_INFO),
