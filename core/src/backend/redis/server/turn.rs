@@ -45,9 +45,7 @@ impl ServerState {
         }
         let mut queue = self.turn.locked();
         if queue.is_empty() {
-            // A call on a quorum returns before the slowest server replies, so one earlier request there is no sign of other callers.
-            let in_flight_alone = if self.settings.one_url { 1 } else { 2 };
-            if self.supervisor.admission.in_flight() <= in_flight_alone || !self.process.executor.has_ready_tasks() {
+            if self.supervisor.admission.in_flight() < 2 || !self.process.executor.has_ready_tasks() {
                 return None;
             }
             let this = self.this.upgrade()?;
