@@ -180,7 +180,8 @@ fn a_transfer_needs_only_a_majority_of_servers() {
     run(async {
         let [a, b] = [(); 2].map(|()| async_client_of(&servers));
         servers[0].kill();
-        let exported = take(&a).await;
+        // The lease must outlast the timeout on the frozen server, also on a loaded machine.
+        let exported = a.lock("job").ttl(3 * TTL).acquire().await.unwrap();
         let export = exported.export().await.unwrap();
         let taken = b.adopt(&export).await.unwrap();
         servers[1].freeze();
