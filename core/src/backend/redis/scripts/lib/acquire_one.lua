@@ -1,4 +1,5 @@
 -- One call of ../acquire.lua that has not found its lock unused. Needs the local key_count: how many of the lock, label and queue exist.
+-- luacheck: read globals key_count
 local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
 local token, ttl_ms, fence_ttl_ms, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
 
