@@ -17,19 +17,28 @@ pub(crate) fn time(text: &str) -> Result<Duration, &'static str> {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
         Err(_) => with_units(&text).map(|time| if time == AVERAGE_YEAR { quorlock::MAX_DURATION } else { time }),
     };
-    let time = time.ok_or(
-        "expected a time such as 500ms, 30s, 5m or 1h30m: each unit once, the largest first, and a fraction only in the last term",
-    )?;
+    let time = time.ok_or("expected a time such as 500ms, 30s, 5m or 1h30m")?;
     if time > quorlock::MAX_DURATION { Err("must not be over a year (365 days)") } else { Ok(time) }
 }
 
-fn with_units(text: &str) -> Option<Duration> {
+/// Gives jiff one term at a time, because it refuses `30m 1h` and `1.5h 30m`.
+fn with_units(mut text: &str) -> Option<Duration> {
     // jiff also accepts signs, `1:30:00` and a decimal comma, with which `1,000ms` would be one millisecond.
-    let is_plain = text.starts_with(|c: char| c.is_ascii_digit()) && !text.contains([':', ',']);
-    if is_plain { span(text).or_else(|| fraction_of_days(text)) } else { None }
+    if !text.starts_with(|c: char| c.is_ascii_digit()) || text.contains([':', ',']) {
+        return None;
+    }
+    let mut total = Duration::ZERO;
+    while !text.is_empty() {
+        let unit = text.find(char::is_alphabetic)?;
+        let rest = text[unit..].trim_start_matches(|c: char| !c.is_ascii_digit());
+        let term = text.strip_suffix(rest)?.trim_end();
+        total = total.saturating_add(span(term).or_else(|| fraction_of_days(term))?);
+        text = rest;
+    }
+    Some(total)
 }
 
-/// Parses terms such as `1h 30m`, from the largest unit down. Only the last may have a fraction, and only of an hour or less.
+/// Parses a term such as `30m`. It may have a fraction only if its unit is an hour or less.
 fn span(text: &str) -> Option<Duration> {
     let span = SpanParser::new().parse_span(text).ok()?;
     let years = AVERAGE_YEAR * span.get_years().try_into().ok()?;

@@ -13,9 +13,10 @@ TIMES = {
     90 * SECOND: ["90s", "1m30s", "1m 30s", "1 m 30 s", "1.5m", "1m30000ms"],
     5 * MINUTE: ["5m", "5M", "5min", "5mins", "5minute", "5 Minutes", "5\tmin"],
     90 * MINUTE: ["1h30m", "1H30M", "1h  30m", "1hr 30min", "1 hour 30 minutes", "1.5h", "1.50hrs", "1.5 hours", "1h30.0m"],
+    2 * HOUR: ["1h 1h", "1.5h 30m", "30m 1h30m", "0.5h1.5h"],
     HOUR + 1500 * MILLISECOND: ["1h1.5s", "1h 0m 1s 500ms"],
     12 * HOUR: ["0.5d", "0.50 days"],
-    26 * HOUR: ["26h", "1d2h", "1day 2h", "1560m"],
+    26 * HOUR: ["26h", "1d2h", "1day 2h", "2h 1d", "0.5d 14h", "1560m"],
     36 * HOUR: ["1.5d", "1.5 days", "1d12h", "1d 12.0h"],
     95_040 * SECOND: ["1.1d"],
     7 * DAY: ["7d", "7D", "7 days", "168h", "1w", "1wk", "1 week"],
@@ -31,7 +32,6 @@ NO_TIMES = [
     *["s", "1x", "1h 30", "1h h", "five", "nan", "inf", "1.s", ".5s", ".5d", "1.5.5d", "1e3s", "1_000ms", "99999999999999999999s"],
     *["-1", "-1s", "-1.5d", "+1s", "1h-1m", "1s ago", "1.5d ago"],
     *["1,5s", "1,000ms", "1h, 30m", "1:30", "1:30:00", "PT30S"],
-    *["30m 1h", "1h 1h", "1.5h 30m", "1.5d 2h"],
 ]
 GUARD = ["--restart-guard=true", "--max-ttl=1d"]
 
