@@ -144,21 +144,25 @@ impl ScheduledJob {
             let since = lock.handle.interrupt_mark(&client);
             async move {
                 let (_, settings) = lock.resolve()?;
-                let retry = client.retry_for(settings.caller, settings.wait, settings.ttl);
-                let grace_ends = policy.end_of_grace(settings.ttl, &retry, firing.as_ref(), tick);
-                let start = Start {
-                    client: &client,
-                    lock,
-                    storage,
-                    policy,
-                    tick,
-                    firing,
-                    grace_ends,
-                    retry,
-                    since: since.clone(),
+                // The wait begins in here, so that the time in an error covers all of it.
+                let run = async {
+                    let retry = client.retry_for(settings.caller, settings.wait, settings.ttl);
+                    let grace_ends = policy.end_of_grace(settings.ttl, &retry, firing.as_ref(), tick);
+                    let start = Start {
+                        client: &client,
+                        lock,
+                        storage,
+                        policy,
+                        tick,
+                        firing,
+                        grace_ends,
+                        retry,
+                        since: since.clone(),
+                    };
+                    start.run(prepare).await
                 };
                 // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
-                client.cancellable(&since, client.count_failure(Box::pin(start.run(prepare)))).await
+                client.cancellable(&since, client.count_failure(Box::pin(run))).await
             }
         };
         self.lock.handle.run(self.name(), start).await
