@@ -128,7 +128,7 @@ impl<R: Send + 'static> Ballot<R> {
     /// Lets the pending requests finish in the background.
     pub(crate) fn detach(self, context: &ClientContext) {
         if let Some(remaining) = self.into_remaining() {
-            context.process.spawn(remaining);
+            context.process.spawn_straggler(remaining);
         }
     }
 

@@ -153,7 +153,7 @@ impl HeldLock {
         });
         if let Some((replies, writing)) = pending {
             let lock = lock.clone();
-            client.process.spawn(async move {
+            client.process.spawn_straggler(async move {
                 lock.until_ended(replies).await;
                 drop(writing);
             });

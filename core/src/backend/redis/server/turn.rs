@@ -45,7 +45,9 @@ impl ServerState {
         }
         let mut queue = self.turn.locked();
         if queue.is_empty() {
-            if self.supervisor.admission.in_flight() < 2 || !self.process.executor.has_ready_tasks() {
+            // The earlier request may be this caller's own, which a quorum did not need.
+            let in_flight_alone = 1 + usize::from(self.process.has_stragglers());
+            if self.supervisor.admission.in_flight() <= in_flight_alone || !self.process.executor.has_ready_tasks() {
                 return None;
             }
             let this = self.this.upgrade()?;
