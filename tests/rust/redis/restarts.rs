@@ -42,9 +42,9 @@ fn a_holder_restores_its_lock_after_an_empty_restart() {
     let lease = hold(&holder, ms(10_000));
     let owner = server.get(KEY);
     server.kill();
+    let began = Instant::now();
     server.start_empty();
     // The rival notices the restart, and gives holders a grace period.
-    let began = Instant::now();
     eventually("the lock is restored", || {
         assert!(!matches!(rival.lock("a").try_acquire(), Ok(Some(_))), "the rival came first");
         server.get(KEY) == owner
@@ -52,11 +52,8 @@ fn a_holder_restores_its_lock_after_an_empty_restart() {
     assert!(rival.lock("a").wait(ms(100)).acquire().is_err());
     assert!(lease.held() && lease.confirm().is_ok());
     assert_eq!(server.get("lock:{a}:fence"), Some(lease.fence().to_string()));
-    if began.elapsed() < ms(1500) {
-        let error = rival.lock("other").wait(ms(0)).acquire().unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Unavailable);
-        assert!(error.to_string().contains("previous holders restore their locks first"), "{error}");
-    }
+    let _other = rival.lock("other").wait(ms(0)).acquire().unwrap();
+    assert!(began.elapsed() >= ms(2000), "a free lock was granted during the grace period");
     let waiting = std::thread::spawn(move || rival.lock("a").acquire().unwrap().fence());
     eventually("it waits", || quorlock_tests::queue_length(&server, "a") == 1);
     assert!(lease.release().unwrap());

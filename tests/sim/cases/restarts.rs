@@ -65,6 +65,7 @@ fn a_wait_that_ends_within_the_grace_period_names_it() {
         server(0).restart_empty();
         let error = takes(500..=505, client.lock("b").wait(ms(500)).acquire()).await.unwrap_err();
         assert!(error.kind() == Unavailable && error.to_string().contains("grace period"), "{error}");
+        assert!(error.to_string().contains("previous holders restore their locks first"), "{error}");
     });
 }
 
