@@ -93,7 +93,10 @@ pub fn assert_fails<T: std::fmt::Debug>(result: Result<T>, kind: ErrorKind, text
 }
 
 pub fn reset_data(server: &Server) {
-    server.cmd(&["FLUSHALL"]);
+    // After a FLUSHALL, a client would read the server again, and those requests would mix with the call under test.
+    for key in server.keys("*").iter().filter(|key| !key.starts_with("lock:client:")) {
+        server.cmd(&["DEL", key]);
+    }
     server.cmd(&["MSET", "k", "10", "k2", "10"]);
 }
 
