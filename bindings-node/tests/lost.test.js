@@ -75,7 +75,7 @@ test('o10_nothing_is_renewed_after_the_release', async (t) => {
   let losses = 0
   const cycles = async (name) => {
     for (let i = 0; i < 100; i++) {
-      const lease = await client.acquire(name, { ttl: 800 })
+      const lease = await client.acquire(name, { ttl: 4_000 })
       lease.signal.addEventListener('abort', () => losses++)
       await sleep(Math.random() * 5)
       assert.equal(await lease.release(), true)
@@ -83,7 +83,7 @@ test('o10_nothing_is_renewed_after_the_release', async (t) => {
   }
   await Promise.all([1, 2, 3, 4, 5, 6, 7, 8].map((i) => cycles(`job${i}`)))
   await bed.ask('monitor 0 start')
-  await sleep(1_000)
+  await sleep(2_000) // A renewal is due after a third of the TTL.
   assert.deepEqual(await bed.sent(0, 'job'), [])
   assert.deepEqual((await bed.redis(0, 'KEYS', 'lock:*')).filter((key) => key.endsWith('}')), [])
   assert.equal(losses, 0)

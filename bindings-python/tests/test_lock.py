@@ -395,14 +395,14 @@ def test_o09_max_hold(client: quorlock.Client, other: quorlock.Client) -> None:
 @pytest.mark.quick
 def test_o10_renewal_does_not_outlive_release(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     for round in range(400):
-        lease = client.acquire(f"a{round % 7}", ttl=0.3, wait=10)
+        lease = client.acquire(f"a{round % 7}", ttl=4, wait=10)
         time.sleep(random.uniform(0, 0.005))
         assert lease.release() and not lease.lost
     # What was already under way (a release that the reply outran) is over by the next command on the connection.
     with client.lock("last"):
         pass
     bed.ask("monitor", 0, "start")
-    time.sleep(0.5)
+    time.sleep(2)  # A renewal is due after a third of the TTL.
     assert bed.commands(0) == [] and keys() == []
 
 

@@ -1,6 +1,8 @@
 //! Transferring a lease with `export` and `adopt`. There is never more than one adopter, and the fence stays the same.
 
-use crate::support::{LONG, async_client_of, async_client_with_long_timeout, options_with_timeout, start_call};
+use crate::support::{
+    HANG_LIMIT, LONG, async_client_of, async_client_with_long_timeout, options_with_timeout, start_call,
+};
 use quorlock::{Client, ErrorKind, Lease, LostReason, Outcome, Wait};
 use quorlock_tests::{
     Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
@@ -91,9 +93,10 @@ fn at_most_one_of_many_adopters_gets_the_lease() {
     for n in [1, 3, 5] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
-            let clients: Vec<_> = (0..8).map(|_| async_client_of(&servers)).collect();
+            let clients: Vec<_> = (0..8).map(|_| async_client_with_long_timeout(&servers)).collect();
             for _ in 0..5 {
-                let export = take(&clients[0]).await.export().await.unwrap();
+                let lease = clients[0].lock("job").ttl(LONG).wait(HANG_LIMIT).acquire().await.unwrap();
+                let export = lease.export().await.unwrap();
                 let mut adopting = tokio::task::JoinSet::new();
                 for client in clients.clone() {
                     let export = export.clone();

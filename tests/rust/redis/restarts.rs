@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 const KEY: &str = "lock:{a}";
 
 fn connected_client(server: &Server) -> Client {
-    let client = Client::with_options(server.url(), options_for_ttl(ms(600))).unwrap();
+    let client = Client::new(server.url()).unwrap();
     client.ping(ms(5000)).unwrap();
     client
 }
@@ -41,6 +41,8 @@ fn a_holder_restores_its_lock_after_an_empty_restart() {
     let (holder, rival) = (connected_client(&server), connected_client(&server));
     let lease = hold(&holder, ms(10_000));
     let owner = server.get(KEY);
+    // Unlike a ping, an acquire waits until the client has identified the server.
+    assert!(rival.lock("a").try_acquire().unwrap().is_none());
     server.kill();
     let began = Instant::now();
     server.start_empty();
