@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 target=aarch64-apple-darwin
 [ -d "$(rustc --print target-libdir --target $target)" ] || rustup --quiet target add $target
 
-# Nothing is linked, so the C code of dependencies is skipped, and the SDK is an empty folder.
-export SDKROOT=$PWD/target/platforms "CC_${target//-/_}=true" "AR_${target//-/_}=true"
+# Nothing is linked, so the C and C++ code of dependencies is skipped, and the SDK is an empty folder.
+export SDKROOT=$PWD/target/platforms "CC_${target//-/_}=true" "CXX_${target//-/_}=true" "AR_${target//-/_}=true"
 mkdir -p "$SDKROOT"
 
 echo "== core and bindings for macOS; the first time this takes some minutes"
