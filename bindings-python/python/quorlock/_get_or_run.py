@@ -3,6 +3,7 @@
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from typing import Any, Self
 
 from . import _django, _quorlock
@@ -10,10 +11,6 @@ from ._body import has_run
 from ._errors import SharedFailureError
 from ._hosts._lazy_asyncio import asyncio
 from ._sql._stale_reads import Watch, check_isolation
-
-__lazy_modules__ = ["quorlock._sql._sqlalchemy_reads"]
-
-from ._sql._sqlalchemy_reads import SqlAlchemyWatch
 
 _PLAIN_VALUES = frozenset({type(None), str, bytes, int, float, bool, dict, list, tuple})
 _UNWATCHED = Watch()
@@ -29,7 +26,15 @@ def finished[T](value: T, function: Callable[..., Any], parameter: str, *, await
 
 def new_watch() -> Watch:
     """Return what follows a call's use of SQLAlchemy, if the program has imported that."""
-    return SqlAlchemyWatch() if "sqlalchemy" in sys.modules else _UNWATCHED
+    return _sqlalchemy_watch()() if "sqlalchemy" in sys.modules else _UNWATCHED
+
+
+@cache
+def _sqlalchemy_watch() -> type[Watch]:
+    """Import the class, and SQLAlchemy with it. A lazy import would be eager on Python 3.14, on which the tests for Windows run."""
+    from ._sql._sqlalchemy_reads import SqlAlchemyWatch  # noqa: PLC0415
+
+    return SqlAlchemyWatch
 
 
 class Flight:
