@@ -12,6 +12,8 @@ rm -rf "$work"/{bin,packages,project,site}
 mkdir -p "$work"/{bin,link,packages,project}
 # These are conda-forge's newest builds for Windows.
 tools/conda.sh --platform win-64 "$work/conda" 'python 3.14.* *_cp314' 'nodejs ==22.22.2' pip
+# Wine 8 aborts in this module's query for the Windows version. Without the module, Python's `platform` asks in another way.
+rm -f "$work/conda/DLLs/_wmi.pyd"
 
 echo "== the libraries, the command and the test programs for Windows"
 # napi's build script insists on linking to libnode.dll, although the addon looks up Node's functions at run time.
