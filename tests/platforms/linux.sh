@@ -101,8 +101,9 @@ python_on_arm64() {
 
 # No registry has a Python for musl. So the loader links the module, and may miss only the interpreter's symbols.
 python_on_musl() {
-    local report
-    report=$("/lib/ld-musl-$processor.so.1" --list "$work"/site/quorlock/*.so 2>&1 || true)
+    local module=$work/site/quorlock/_quorlock.abi3-$processor-linux-musl.so report
+    [ -e "$module" ] || fail "Python on musl would not find the module under its name: $(ls "$work"/site/quorlock/*.so)"
+    report=$("/lib/ld-musl-$processor.so.1" --list "$module" 2>&1 || true)
     grep -q ': PyModuleDef_Init: symbol not found' <<<"$report" || fail "the loader has not linked the module: $report"
     ! grep '^Error' <<<"$report" | grep -vE ': _?Py\w+: symbol not found$' || fail "the Python module does not load with musl"
     echo "ok the wheel installs, and musl's loader resolves all symbols of its module except Python's"

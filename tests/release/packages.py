@@ -1,16 +1,18 @@
 """Looks into the wheel, the sdist and the crate that are given: what has to be in them is there, and nothing else."""
 import re
 import sys
+import sysconfig
 import tarfile
 import zipfile
 from pathlib import Path
 
 LICENCES = {"LICENSE-MIT", "LICENSE-APACHE"}
+MODULE = f"quorlock/_quorlock.abi3-{sysconfig.get_config_var('MULTIARCH')}.so"
 # By the end of a package's name: what has to be there, and what may be.
 EXPECTED = {
     ".whl": (
-        {"quorlock/__init__.py", "quorlock/_quorlock.abi3.so", "quorlock/_quorlock.pyi", "quorlock/py.typed", "_quorlock_command/__init__.py"},
-        r"quorlock/(_?[a-z]\w+/)?\w+\.(py|pyi|typed|abi3\.so)|_quorlock_command/__init__\.py|quorlock-[^/]+\.dist-info/.+",
+        {"quorlock/__init__.py", MODULE, "quorlock/_quorlock.pyi", "quorlock/py.typed", "_quorlock_command/__init__.py"},
+        rf"quorlock/(_?[a-z]\w+/)?\w+\.(py|pyi|typed)|{MODULE}|_quorlock_command/__init__\.py|quorlock-[^/]+\.dist-info/.+",
     ),
     ".tar.gz": (
         {"Cargo.lock", "build_backend.py", "core/src/lib.rs", "bindings-python/src/lib.rs", "workspace-hack/Cargo.toml"} | LICENCES,
