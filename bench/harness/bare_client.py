@@ -1,4 +1,4 @@
-"""The most pairs per second that a server manages with quorlock's scripts: a worker's own commands, replayed by a client that does nothing else."""
+"""The most pairs per second that a server manages with one script for each call: a worker's commands, replayed by a client that does nothing else."""
 import socket
 import time
 
@@ -18,7 +18,9 @@ def encode(words: list[str]) -> bytes:
 def record(worker: Worker, server: Server, tasks: int) -> list[list[bytes]]:
     """Return the acquire and the release of one pair on each of `tasks` locks."""
     monitor = Monitor(server)
-    worker.ask(cmd="pairs", n=tasks, tasks=tasks, key="m1c", ttl_ms=TTL)
+    # Concurrent calls would share their scripts.
+    for lock in range(tasks):
+        worker.ask(cmd="pairs", n=1, tasks=1, key=f"m1c:{lock}", ttl_ms=TTL)
     by_lock: dict[str, list[bytes]] = {}
     for _, in_script, words in commands.parse(monitor.end()):
         if not in_script and words[0].lower() == "evalsha":
