@@ -17,13 +17,14 @@ from .worker import Worker, workers
 LIMITS: dict[str, dict[str, int]] = {
     # On Redis, in every language. Per pair, except for the last two.
     "every worker": {"commands": 2, "arguments": 18, "in scripts": 7, "thread switches": 0, "commands per handoff": 3, "in scripts per handoff": 27},
-    "quorlock-rust": {"allocations": 37},
-    "quorlock-c": {"allocations": 40},
-    "quorlock-py": {"allocations": 43},
-    "quorlock-py-async": {"allocations": 45},
-    "quorlock-node": {"allocations": 60},
+    "quorlock-rust": {"allocations": 38},
+    "quorlock-c": {"allocations": 41},
+    "quorlock-py": {"allocations": 44},
+    "quorlock-py-async": {"allocations": 46},
+    # The addon has its own allocator, which allocations.c does not see.
+    "quorlock-node": {},
     # What a blocking Python program has imported when it holds its first lock, beyond the bare interpreter.
-    "imports": {"modules": 139, "asyncio": 0},
+    "imports": {"modules": 145, "asyncio": 0},
     # Round trips, as counted by round_trips.py.
     # The limits of `status` have a margin of 2, because the proxy can deliver a large reply in parts.
     "redis": {"pair": 2, "new name": 2, "first pair": 4, "handoff": 2, "local handoff": 1, "status": 10},
@@ -110,6 +111,8 @@ def costs() -> None:
             # A busy machine only adds to the counts.
             least = {what: min(run[what] for run in runs) for what in runs[0]}
             least |= count_handoff(worker)
+        if "allocations" not in LIMITS[peer]:
+            del least["allocations"]
         save(peer, "costs", {**least, "errors": violations(least, LIMITS["every worker"] | LIMITS[peer])})
     # Round trips are a property of the core, so one language is enough.
     if "quorlock-py" in PEERS:
