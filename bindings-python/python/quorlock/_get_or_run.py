@@ -3,7 +3,6 @@
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache
 from typing import Any, Self
 
 from . import _django, _quorlock
@@ -26,15 +25,12 @@ def finished[T](value: T, function: Callable[..., Any], parameter: str, *, await
 
 def new_watch() -> Watch:
     """Return what follows a call's use of SQLAlchemy, if the program has imported that."""
-    return _sqlalchemy_watch()() if "sqlalchemy" in sys.modules else _UNWATCHED
-
-
-@cache
-def _sqlalchemy_watch() -> type[Watch]:
-    """Import the class, and SQLAlchemy with it. A lazy import would be eager on Python 3.14, on which the tests for Windows run."""
+    if "sqlalchemy" not in sys.modules:
+        return _UNWATCHED
+    # A lazy import would be eager on Python 3.14, on which the tests for Windows run.
     from ._sql._sqlalchemy_reads import SqlAlchemyWatch  # noqa: PLC0415
 
-    return SqlAlchemyWatch
+    return SqlAlchemyWatch()
 
 
 class Flight:
