@@ -1,6 +1,7 @@
 //! The client's counters and histograms.
 
 use crate::support::locks::hold;
+use crate::support::waiters::stall_proof_options;
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ErrorKind, Histogram, Losses, LostReason, Stats};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, queue_length};
@@ -9,7 +10,7 @@ use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, que
 async fn contention_is_counted_without_sending_a_command() {
     let server = Server::start();
     let [holding, crowd] =
-        std::array::from_fn(|_| quorlock::Client::with_options(server.url(), options_for_ttl(ms(20_000))).unwrap());
+        std::array::from_fn(|_| quorlock::Client::with_options(server.url(), stall_proof_options()).unwrap());
     let nothing = crowd.stats();
     assert_eq!(nothing.servers.len(), 1);
     assert_eq!(format!("redis://{}", nothing.servers[0].address), server.url());
@@ -19,7 +20,7 @@ async fn contention_is_counted_without_sending_a_command() {
     let tasks: Vec<_> = (0..64)
         .map(|i| {
             // One in eight times out, and another one in eight is aborted below.
-            let wait = if i % 8 == 0 { ms(1000) } else { ms(60_000) };
+            let wait = if i % 8 == 0 { ms(4000) } else { ms(60_000) };
             let lock = crowd.lock("a").wait(wait);
             tokio::spawn(async move { lock.acquire().await?.release().await })
         })
