@@ -6,8 +6,10 @@ TESTS_A_CORE := 2
 # Under `make --jobs`, cargo would warn that it cannot connect to the job server.
 CARGO_TEST := env -u MAKEFLAGS -u MFLAGS cargo test --profile ci
 RUST_TESTS := $(CARGO_TEST) -p quorlock-tests --no-fail-fast
-# The tests of a process share one runtime, so a busy test delays the others. To run more tests at a time, add a process instead of threads.
-THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
+CONCURRENT_TESTS = $$(($(TESTS_A_CORE) * $$(nproc)))
+THREADS = --test-threads=$(CONCURRENT_TESTS)
+# The tests of a process share quorlock's one thread. On a loaded machine, a busy test can delay the others' requests past their timeouts.
+ISOLATED_RUST_TESTS = $(RUST_TESTS) --tests --config "target.'cfg(unix)'.runner = ['$(CURDIR)/tools/process_per_test.sh', '$(CONCURRENT_TESTS)']"
 # Tests are selected only by module. A slow test is in a `mod slow`, and the sample for all server versions is in `mod every_version`.
 RUST_SLOW := slow::
 RUST_TIMING := timing::
@@ -30,14 +32,14 @@ test-rust-fast: $(RUST_FAST_NEEDS) # the part of test-rust that is in `make test
 	@$(MAKE) --jobs=2 --keep-going --output-sync test-rust-scenarios test-rust-integration
 
 test-rust-scenarios: $(RUST_FAST_NEEDS) # the conformance scenarios of test-rust-fast
-	$(RUST_TESTS) -- $(THREADS) $(RUST_SCENARIOS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
+	$(ISOLATED_RUST_TESTS) -- $(RUST_SCENARIOS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
 
 test-rust-integration: $(RUST_FAST_NEEDS) # the rest of test-rust-fast
-	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SCENARIOS) $(RUST_SLOW) $(RUST_TIMING))
+	$(ISOLATED_RUST_TESTS) -- $(addprefix --skip ,$(RUST_SCENARIOS) $(RUST_SLOW) $(RUST_TIMING))
 	$(CARGO_TEST) -p quorlock -p quorlock-tests $(RING) --doc
 
 test-rust-timing: setup-redis # the part of test-rust that is in test-timing
-	$(RUST_TESTS) -- $(THREADS) $(RUST_TIMING)
+	$(ISOLATED_RUST_TESTS) -- $(RUST_TIMING)
 
 # All other builds use ring, and most have every backend.
 .PHONY: test-default-features
