@@ -6,7 +6,7 @@ NODE_TESTS := cd bindings-node && node --test --test-timeout=900000 --test-concu
 # Slow test files go into tests/slow. These three must stay where they are.
 NODE_SLOW_OLDER := tests/atomic.test.js tests/process.test.js tests/sql.test.js
 # These have upper bounds on real time.
-NODE_TIMING := tests/lock.test.js tests/quorum.test.js tests/uses.test.js
+NODE_TIMING := tests/lock.test.js tests/quorum.test.js tests/shutdown.test.js tests/uses.test.js
 NODE_FAST := $(filter-out $(NODE_SLOW_OLDER) $(NODE_TIMING),$(subst bindings-node/,,$(wildcard bindings-node/tests/*.test.js)))
 
 .PHONY: test-node test-node-fast test-node-timing test-node-slow

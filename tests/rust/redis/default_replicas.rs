@@ -286,27 +286,32 @@ fn a_balancer_that_leads_the_wait_to_a_replica_fails_no_call() {
     assert_eq!(warnings(&proxy.url()), [""; 0]);
 }
 
-#[test]
-fn a_call_goes_on_at_its_server_timeout_before_a_frozen_replica_is_given_up() {
-    let primary = Server::start();
-    let replica = primary.replica();
-    let client = client_with_timeout(primary.url(), ms(500));
-    eventually("it has connected", || sell(&client).is_ok());
-    assert_eq!(warnings(&primary.url()), [""; 0]);
-    replica.freeze();
-    sell(&client).unwrap();
-    assert_eq!(warnings(&primary.url()), [""; 0]);
-}
+/// These must end before the client gives a frozen replica up, or reach it within a short wait.
+mod timing {
+    use super::*;
 
-#[test]
-fn a_wait_that_ends_during_a_confirmation_names_the_replica() {
-    let primary = Server::start();
-    let replica = primary.replica();
-    let sentinels = Sentinels::watch(&primary, 1, &[]);
-    let client = client(sentinels.url());
-    assert!(client.lock("a").wait(HANG_LIMIT).acquire().unwrap().release().unwrap());
-    replica.freeze();
-    sentinels.0[0].freeze();
-    let error = client.lock("a").wait(ms(1500)).acquire().err().unwrap().to_string();
-    assert!(error.contains(&format!("replica {} did not confirm it", replica.address())), "{error}");
+    #[test]
+    fn a_call_goes_on_at_its_server_timeout_before_a_frozen_replica_is_given_up() {
+        let primary = Server::start();
+        let replica = primary.replica();
+        let client = client_with_timeout(primary.url(), ms(500));
+        eventually("it has connected", || sell(&client).is_ok());
+        assert_eq!(warnings(&primary.url()), [""; 0]);
+        replica.freeze();
+        sell(&client).unwrap();
+        assert_eq!(warnings(&primary.url()), [""; 0]);
+    }
+
+    #[test]
+    fn a_wait_that_ends_during_a_confirmation_names_the_replica() {
+        let primary = Server::start();
+        let replica = primary.replica();
+        let sentinels = Sentinels::watch(&primary, 1, &[]);
+        let client = client(sentinels.url());
+        assert!(client.lock("a").wait(HANG_LIMIT).acquire().unwrap().release().unwrap());
+        replica.freeze();
+        sentinels.0[0].freeze();
+        let error = client.lock("a").wait(ms(1500)).acquire().err().unwrap().to_string();
+        assert!(error.contains(&format!("replica {} did not confirm it", replica.address())), "{error}");
+    }
 }
