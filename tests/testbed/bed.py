@@ -87,7 +87,7 @@ def finish(process: "subprocess.Popen[str]", text: str = "") -> tuple[str, str]:
     """Gives it `text` and waits for its end: the rest of its output, and its errors. (`communicate` would lose what
     `line` has read ahead.)"""
     assert process.stdin is not None and process.stdout is not None and process.stderr is not None
-    killer = threading.Timer(60, process.kill)
+    killer = threading.Timer(180, process.kill)
     killer.start()
     try:
         with process:

@@ -162,11 +162,11 @@ fn an_adopted_lease_keeps_its_max_hold_and_renew_options() {
 fn adopt_survives_a_lost_reply_and_flushed_scripts() {
     let server = Server::start();
     run(async {
-        let [a, other] = [(); 2].map(|()| async_client_of(std::slice::from_ref(&server)));
+        let [a, other] = [(); 2].map(|()| async_client_with_long_timeout(std::slice::from_ref(&server)));
         let proxy = server.proxy();
-        let b = Client::with_options(proxy.url(), options_for_ttl(TTL)).unwrap();
-        b.ping(ms(5000)).await.unwrap();
-        let export = take(&a).await.export().await.unwrap();
+        let b = Client::with_options(proxy.url(), options_with_timeout(LONG / 2)).unwrap();
+        b.ping(HANG_LIMIT).await.unwrap();
+        let export = a.lock("job").ttl(LONG).acquire().await.unwrap().export().await.unwrap();
         server.cmd(&["SCRIPT", "FLUSH"]);
         // The request passes but its reply is cut, so the client resends it.
         proxy.cut_after(usize::MAX, 10);

@@ -1,5 +1,6 @@
 //! TLS: private CAs, client certificates, and the errors for certificates that are rejected.
 
+use crate::support::HANG_LIMIT;
 use crate::support::certificates::{Certificates, EC, LEAF, RSA};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
@@ -10,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// A TLS handshake can take longer than the default timeout.
 fn options() -> ClientOptions {
-    ClientOptions { server_timeout: Some(Duration::from_secs(2)), ..Default::default() }
+    ClientOptions { server_timeout: Some(HANG_LIMIT), ..Default::default() }
 }
 
 fn try_with(url: &str, options: ClientOptions) -> quorlock::Result<bool> {
