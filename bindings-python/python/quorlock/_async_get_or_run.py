@@ -7,7 +7,7 @@ from ._async_lock import AsyncLease
 from ._blocks import _reentrant
 from ._body import check_body
 from ._decorators import under
-from ._get_or_run import Flight, finished, new_watch
+from ._get_or_run import Flight, finished, must_start_over, new_watch
 from ._hosts._lazy_asyncio import asyncio
 from ._loop import run
 
@@ -21,6 +21,8 @@ async def get_or_run[T](
     with new_watch() as watch:
         if (value := finished(await read(), read, "read", awaited=True)) is not None:
             return value
+        if must_start_over(watch):
+            return await get_or_run(lock, reentrant, read, make)
         with Flight(lock, watch) as flight:
             while (lease := await _next_lease(flight, lock, reentrant)) is None:
                 if (value := finished(await read(), read, "read", awaited=True)) is not None:

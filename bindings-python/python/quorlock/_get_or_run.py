@@ -33,6 +33,11 @@ def new_watch() -> Watch:
     return SqlAlchemyWatch()
 
 
+def must_start_over(watch: Watch) -> bool:
+    """Return whether the first `read` has imported SQLAlchemy, as a lazy import does. Only a new watch can follow its session."""
+    return watch is _UNWATCHED and "sqlalchemy" in sys.modules
+
+
 class Flight:
     """A call whose first `read` has missed. While it is entered, it can receive the error of another caller's `make`."""
 

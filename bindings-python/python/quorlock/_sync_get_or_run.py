@@ -6,7 +6,7 @@ from . import _django, _events, _quorlock
 from ._blocks import _blocked_loop, _reentrant
 from ._body import check_body
 from ._decorators import under
-from ._get_or_run import Flight, finished, new_watch
+from ._get_or_run import Flight, finished, must_start_over, new_watch
 from ._sync_lock import Lease, tracked_lease
 
 
@@ -17,6 +17,8 @@ def get_or_run[T](lock: _quorlock.Lock, reentrant: bool | None, read: Callable[[
     with new_watch() as watch:
         if (value := finished(read(), read, "read")) is not None:
             return value
+        if must_start_over(watch):
+            return get_or_run(lock, reentrant, read, make)
         with Flight(lock, watch) as flight:
             while (lease := _next_lease(flight, lock, reentrant)) is None:
                 if (value := finished(read(), read, "read")) is not None:

@@ -2,6 +2,8 @@
 
 import asyncio
 import contextlib
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -119,6 +121,13 @@ def test_nor_does_an_async_sessions(database_url, other, overtaken, before, load
 
     bank.run(other, "INSERT INTO account VALUES (2, 5)")
     asyncio.run(main())
+
+
+@on_databases("sqlite")
+@pytest.mark.parametrize("half", ["blocking", "asyncio"])
+def test_nor_does_a_session_whose_first_read_imports_sqlalchemy(database_url, half):
+    program = [sys.executable, HERE / "late_sqlalchemy.py", sa.make_url(database_url).database, half]
+    assert subprocess.check_output(program, text=True) == "7\n"
 
 
 def test_a_lazy_relationship_is_loaded_again(locks, engine_at, other, overtaken):
