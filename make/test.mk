@@ -18,14 +18,14 @@ CI_TESTS := compatibility-fast java-lint java-fast
 # The parts that `make test-all` adds to those.
 SLOW := python-slow node-slow outside-slow mixed-versions rust-slow model
 # These run one at a time, because they replace or install the libraries in target/ci.
-INSTALLING := faults c-slow compatibility-slow java demo first-run examples recipes bench worker-threads runtimes
+INSTALLING := faults c-slow compatibility-slow java demo first-run examples recipes worker-threads runtimes
 # These have no deadlines.
 COMPUTING := sim mutants platforms default-features oldest-tokio docs git-url workflows dependencies compatibility-rust packages release
 PACKAGING := cross-build windows-build
 # Valgrind and dozens of servers need the whole machine.
 HEAVY := c-leaks operations
-# Overloaded locks and timing tests need that too, and no compiler in the background.
-ALONE := traffic free-threaded
+# Overloaded locks, timing tests and the benchmark's limits need that too, and no compiler in the background.
+ALONE := traffic free-threaded bench
 # These run what PACKAGING has built. They run alone too, because each runs three suites at once, and most have timing tests.
 PORTS := portable musl windows-run arm64
 
