@@ -149,8 +149,8 @@ def test_a_case_filter_must_match_a_test(monkeypatch, target, matches):
     assert (run.returncode == 0) == (matches > 0)
 
 
-@pytest.mark.parametrize("failing", ["nothing", "[0-9] conformance::", "--skip conformance::"])
-def test_the_quick_rust_tests_run_in_two_processes_at_once_and_either_can_fail(cargo, failing):
+@pytest.mark.parametrize("failing", ["nothing", "-- conformance::", "--skip conformance::"])
+def test_both_halves_of_the_quick_rust_tests_run_at_once_and_either_can_fail(cargo, failing):
     cargo.write_text(f"""#!/bin/sh
 case "$*" in *conformance::*) ;; *) exit 0 ;; esac
 echo started >>"$0.ran"
