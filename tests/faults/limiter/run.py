@@ -41,10 +41,14 @@ class Testbed:
         return int(seconds) + int(us) / 1e6
 
     def scripts(self) -> int:
-        """How many scripts have been called."""
+        """How many commands have called a script by its hash, or repeated such a call with the script's text.
+
+        Other EVALs do not count, because a new connection records the server's grace period with one, in the background.
+        """
         lines = self.ask("cmd 0 INFO commandstats").replace("\\r\\n", "\n").replace("\\n", "\n").splitlines()
-        calls = [line.split("calls=")[1].split(",")[0] for line in lines if line.startswith("cmdstat_eval")]
-        return sum(map(int, calls))
+        line = next(line for line in lines if line.startswith("cmdstat_evalsha:"))
+        counts = dict(field.split("=") for field in line.partition(":")[2].split(","))
+        return int(counts["calls"]) + int(counts["failed_calls"])
 
 
 @dataclass
