@@ -5,6 +5,7 @@ use quorlock::bridge::keep_collected;
 use quorlock::{LostReason, RunOnceOptions};
 use quorlock_sim::case::*;
 use std::sync::Arc;
+use std::time::Duration;
 
 #[test]
 fn a_holder_restores_its_lock_before_a_rival_can_take_it() {
@@ -107,4 +108,41 @@ fn a_quorum_repairs_one_flushed_server_and_reports_a_flushed_majority() {
         servers().for_each(Server::flush);
         assert_eq!(takes(0..=20, lease.lost()).await, LostReason::Taken);
     });
+}
+
+/// The times after a flush at which a client reads or writes the record: at once, and when the grace period ends.
+fn while_the_record_is_in_use() -> impl Iterator<Item = Duration> {
+    (0..=6_000).chain(100_000..=108_000).step_by(500).map(Duration::from_micros)
+}
+
+#[test]
+fn a_second_flush_is_noticed_while_the_record_is_read_or_written() {
+    for gap in while_the_record_is_in_use() {
+        case(Single, async || {
+            let ((_holder, lease), rival) = (holder().await, client().await);
+            advance(secs(3)).await;
+            server(0).flush();
+            advance(gap).await;
+            server(0).flush();
+            advance(ms(2)).await;
+            assert!(rival.lock("a").try_acquire().await.unwrap().is_none(), "two holders after {gap:?}");
+            lease.confirm().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_flush_is_noticed_right_after_the_first_grant_of_a_connection() {
+    for gap in (0..=4_000).step_by(500).map(Duration::from_micros) {
+        case(Single, async || {
+            // An older server gets its first record without a grace period.
+            advance(secs(10)).await;
+            let client = unconnected_client(|options| options);
+            let lease = client.lock("a").acquire().await.unwrap();
+            advance(gap).await;
+            server(0).flush();
+            takes(0..=20, until(|| server(0).has("lock:{a}"))).await;
+            lease.confirm().await.unwrap();
+        });
+    }
 }

@@ -26,7 +26,7 @@ pub(crate) struct RestartGuard {
     pub gate: SharedGate,
     restarted_at: AtomicU64,
     flushed_at: AtomicU64,
-    /// When the server reported a flush that may be of another database, or 0 once that is known.
+    /// When the server reported a flush that may be of another database, or 0 once it is known to be.
     flush_suspected_at: AtomicU64,
     is_cluster: AtomicBool,
     on_change: Arc<dyn Fn() + Send + Sync>,
@@ -67,15 +67,16 @@ impl RestartGuard {
         self.restarted_at.store(SystemClock.now().0, Ordering::Release);
     }
 
-    /// The same until [`RestartGuard::settle_flush`], because a holder may find its lock missing before that.
+    /// The same until the flush is confirmed or dismissed, because a holder may find its lock missing before that.
     pub(crate) fn suspect_flush(&self) {
         self.flush_suspected_at.store(SystemClock.now().0, Ordering::Release);
     }
 
-    pub(crate) fn settle_flush(&self, was_our_database: bool) {
-        if was_our_database {
-            self.flushed_at.store(SystemClock.now().0, Ordering::Release);
-        }
+    pub(crate) fn confirm_flush(&self) {
+        self.flushed_at.store(SystemClock.now().0, Ordering::Release);
+    }
+
+    pub(crate) fn dismiss_flush(&self) {
         self.flush_suspected_at.store(0, Ordering::Release);
     }
 

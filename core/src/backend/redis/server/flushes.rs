@@ -3,7 +3,7 @@
 //! A client that tracks a prefix which no key has gets one message at each flush, and nothing else. That message does not name the
 //! database. The [record](super::grace_record) shows whether it was ours.
 
-use super::state::{ServerState, Session};
+use super::state::{ReportedFlush, ServerState, Session};
 use crate::backend::redis::{errors::send_command, gate::Gate, layout::Layout};
 use crate::net::url::Location;
 use crate::options::Role;
@@ -38,9 +38,27 @@ impl ServerState {
             return self.client.server_changed();
         }
         if let Some(session) = self.supervisor.current() {
-            session.health.record.locked().news.may_be_flushed = true;
+            let mut known = session.health.record.locked();
+            let record_before = known.last.as_ref().map(|(_, record)| record.clone());
+            known.news.flush.get_or_insert(ReportedFlush { record_before });
             self.guard.suspect_flush();
+            drop(known);
             self.guard.gate.doubt_record();
+        }
+    }
+
+    /// Makes holders restore their locks after a flush that may have been of our database.
+    pub(super) fn confirm_flush(&self) {
+        events::info!(server = %self.address(), "the database was flushed");
+        self.guard.confirm_flush();
+        self.client.server_changed();
+    }
+
+    /// Ends the suspicion after a flush of another database, unless the server has reported one more since.
+    pub(super) fn dismiss_flush(&self, session: &Session) {
+        let known = session.health.record.locked();
+        if known.news.flush.is_none() {
+            self.guard.dismiss_flush();
         }
     }
 }

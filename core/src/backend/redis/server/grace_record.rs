@@ -3,7 +3,7 @@
 //! One key for each server has its term, and the start and length of its grace period. A new connection reads it, and the gate holds
 //! acquires back meanwhile.
 
-use super::state::{KnownRecord, RecordNews, ServerState, Session};
+use super::state::{KnownRecord, RecordNews, ReportedFlush, ServerState, Session};
 use crate::backend::hash_tag::key_in_slot;
 use crate::backend::redis::cluster_view::ClusterView;
 use crate::backend::redis::errors::send_command;
@@ -63,7 +63,7 @@ impl ServerState {
         let (gate, mut is_identified) = (&self.guard.gate, false);
         loop {
             let news = std::mem::take(&mut session.health.record.locked().news);
-            if news.has_changed || news.may_be_flushed {
+            if news.has_changed || news.flush.is_some() {
                 // The previous reading may have ended after the change.
                 gate.report(Fact::RecordInDoubt);
             }
@@ -73,8 +73,9 @@ impl ServerState {
             };
             let (info, stored) = tokio::join!(biased; info, self.read_plain_record(session));
             is_identified |= info.is_ok();
-            let result = async { self.update_record(session, &info?, stored, news).await }.await;
-            if news.has_changed {
+            let result = async { self.update_record(session, &info?, stored, &news).await }.await;
+            // If the record cannot be read, each holder looks for its own lock.
+            if news.has_changed || (news.flush.is_some() && result.is_err()) {
                 self.client.server_changed();
             }
             match result {
@@ -110,7 +111,7 @@ impl ServerState {
         session: &Session,
         info: &Info,
         plain: Option<Stored>,
-        news: RecordNews,
+        news: &RecordNews,
     ) -> Result<Duration, BackendError> {
         if !self.keeps_grace_record() || info.run_id.is_empty() {
             return Ok(Duration::ZERO);
@@ -119,7 +120,12 @@ impl ServerState {
             Some(stored) => (self.record_key(None), stored?),
             None => self.read_node_record(session).await?,
         };
-        let was_flushed = news.may_be_flushed && self.settle_flush(session, stored.as_deref());
+        let was_flushed = news.flush.as_ref().is_some_and(|flush| !has_survived(flush, stored.as_deref(), info));
+        if was_flushed {
+            self.confirm_flush();
+        } else if news.flush.is_some() {
+            self.dismiss_flush(session);
+        }
         let after_flush = if was_flushed { FLUSH_GRACE_PERIOD } else { Duration::ZERO };
         let min = if news.saw_restart { GRACE_PERIOD } else { after_flush };
         let (left, record) = match stored {
@@ -145,17 +151,6 @@ impl ServerState {
             self.guard.on_eviction();
         }
         Ok(left)
-    }
-
-    /// Returns whether the flush that the server has reported took the record with it. If so, holders restore their locks.
-    fn settle_flush(&self, session: &Session, stored: Option<&str>) -> bool {
-        let is_gone = session.health.record.locked().last.as_ref().is_some_and(|(_, known)| Some(&**known) != stored);
-        self.guard.settle_flush(is_gone);
-        if is_gone {
-            events::info!(server = %self.address(), "the database was flushed");
-            self.client.server_changed();
-        }
-        is_gone
     }
 
     /// Returns the key and the value of a cluster node's record, which is in one of its own slots.
@@ -186,6 +181,12 @@ impl ServerState {
         }
         has_changed
     }
+}
+
+/// Whether the `stored` record is the one from before the flush, which was therefore of another database. A record whose grace period is
+/// running proves nothing, because another client may have written the same value again within that millisecond.
+fn has_survived(flush: &ReportedFlush, stored: Option<&str>, info: &Info) -> bool {
+    stored == flush.record_before.as_deref() && stored.is_some_and(|record| is_over(record, &info.term(), info.time))
 }
 
 /// The grace period of a server that has no record.

@@ -89,14 +89,19 @@ pub(super) struct KnownRecord {
 }
 
 /// What has happened since the record was last read.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(super) struct RecordNews {
     /// It was found with another value.
     pub has_changed: bool,
-    /// The server has reported a flush of one of its databases.
-    pub may_be_flushed: bool,
+    pub flush: Option<ReportedFlush>,
     /// This client has seen a restart or a failover.
     pub saw_restart: bool,
+}
+
+/// The server has reported a flush of one of its databases.
+pub(super) struct ReportedFlush {
+    /// The value of the record before it. A reading that crosses the flush writes a new one, so [`KnownRecord::last`] cannot show it.
+    pub record_before: Option<String>,
 }
 
 #[derive(Default)]
