@@ -188,6 +188,35 @@ fn only_four_waiters_reserve_tokens_that_are_over_200_ms_away() {
     });
 }
 
+/// The first calls share a request, and the replies to the later ones arrive together with its reply.
+#[test]
+fn reservations_advance_after_a_cancellation_however_they_were_sent() {
+    for together in 0..=3 {
+        case(Single, async || {
+            let client = client().await;
+            let limit = client.rate_limit("a", Rate { limit: 100, per: secs(3600), ..Rate::default() }).unwrap();
+            let start = |n| {
+                let limit = limit.clone();
+                client.spawn(async move { limit.acquire(n, Wait::Forever).await })
+            };
+            assert!(limit.take(50).await.unwrap().allowed);
+            server(0).freeze(ms(10));
+            let (large, mut small) = (start(100), Vec::new());
+            for index in 0..3 {
+                if index >= together {
+                    advance(ms(1)).await;
+                }
+                small.push(start(1));
+            }
+            advance(ms(20)).await;
+            large.cancel();
+            for call in small {
+                assert!(takes(0..=5, call).await.unwrap().allowed);
+            }
+        });
+    }
+}
+
 /// A name has one stream of tokens, so each call counts twice.
 #[test]
 fn a_limit_per_second_does_not_refill_one_per_hour_of_the_same_name() {

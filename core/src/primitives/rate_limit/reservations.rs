@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// that many only if they are due very soon.
 const MAX_ADVANCED: usize = 16;
 
-/// The reservations of a client, by the key of their limit, in order of arrival.
+/// The reservations of a client, by the key of their limit, roughly in the order in which they are due.
 #[derive(Default)]
 pub(super) struct Reservations(Mutex<HashMap<String, VecDeque<Arc<Reservation>>>>);
 
@@ -59,7 +59,11 @@ impl Reservations {
         // Positions have rounding errors, but another client's reservation in between would be at least one token long.
         let tolerance = cancelled.token_length.unsigned_abs() / 2;
         let mut free = cancelled.schedule.borrow().position;
-        for reservation in self.0.locked().get(key).filter(|queue| queue.len() <= MAX_ADVANCED).into_iter().flatten() {
+        let mut queues = self.0.locked();
+        let Some(queue) = queues.get_mut(key).filter(|queue| queue.len() <= MAX_ADVANCED) else { return free };
+        // Replies are not always handled in the server's order: calls that shared a request get theirs later.
+        queue.make_contiguous().sort_by_key(|reservation| reservation.schedule.borrow().position);
+        for reservation in &*queue {
             let position = reservation.schedule.borrow().position;
             if position > free && position.saturating_sub(reservation.length).abs_diff(free) <= tolerance {
                 reservation.advance(cancelled.length);
