@@ -31,8 +31,10 @@ fn with_units(mut text: &str) -> Option<Duration> {
     while !text.is_empty() {
         let unit = text.find(char::is_alphabetic)?;
         let rest = text[unit..].trim_start_matches(|c: char| !c.is_ascii_digit());
-        let term = text.strip_suffix(rest)?.trim_end();
-        total = total.saturating_add(span(term).or_else(|| fraction_of_days(term))?);
+        let (number, unit) = text.strip_suffix(rest)?.split_at(unit);
+        // People group digits with spaces, as in `1 500 ms`.
+        let term = number.replace(char::is_whitespace, "") + unit.trim_end();
+        total = total.saturating_add(span(&term).or_else(|| fraction_of_days(&term))?);
         text = rest;
     }
     Some(total)
@@ -47,11 +49,11 @@ fn span(text: &str) -> Option<Duration> {
     Some(years + months + Duration::try_from(rest).ok()?)
 }
 
-/// Parses one term such as `1.5d` or `0.5 weeks`, to the nearest second.
+/// Parses one term such as `1.5d`, to the nearest second.
 fn fraction_of_days(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
     let unit = span(&format!("1{unit}")).filter(|unit| *unit >= DAY)?;
-    let number: f64 = number.trim_end().parse().ok()?;
+    let number: f64 = number.parse().ok()?;
     Duration::try_from_secs_f64((number * unit.as_secs_f64()).round()).ok()
 }
 
