@@ -5,7 +5,8 @@ set -euo pipefail
 
 run_test() {
     local program=$1 name=$2 output
-    if output=$("$program" --exact "$name" 2>&1); then
+    # The program also succeeds if the test is ignored.
+    if output=$("$program" --exact "$name" 2>&1) && [[ $output == *'ok. 1 passed;'* ]]; then
         echo "ok $name"
     else
         printf '%s\n%s FAILED\n' "$output" "$name"
