@@ -1,7 +1,7 @@
 //! TLS: private CAs, client certificates, and the errors for certificates that are rejected.
 
-use crate::support::HANG_LIMIT;
 use crate::support::certificates::{Certificates, EC, LEAF, RSA};
+use crate::support::{HANG_LIMIT, options_with_timeout};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
 use quorlock_tests::{Cluster, Sentinels, eventually};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 /// A TLS handshake can take longer than the default timeout.
 fn options() -> ClientOptions {
-    ClientOptions { server_timeout: Some(HANG_LIMIT), ..Default::default() }
+    options_with_timeout(HANG_LIMIT)
 }
 
 fn try_with(url: &str, options: ClientOptions) -> quorlock::Result<bool> {
