@@ -110,14 +110,14 @@ fn a_quorum_repairs_one_flushed_server_and_reports_a_flushed_majority() {
     });
 }
 
-/// The times after a flush at which a client reads or writes the record: at once, and when the grace period ends.
-fn while_the_record_is_in_use() -> impl Iterator<Item = Duration> {
-    (0..=6_000).chain(100_000..=108_000).step_by(500).map(Duration::from_micros)
+/// The times after a flush at which clients have requests under way: while they restore locks, and when the grace period ends.
+fn while_clients_react() -> impl Iterator<Item = Duration> {
+    (0..=12_000).chain(100_000..=108_000).step_by(500).map(Duration::from_micros)
 }
 
 #[test]
-fn a_second_flush_is_noticed_while_the_record_is_read_or_written() {
-    for gap in while_the_record_is_in_use() {
+fn a_holder_restores_its_lock_again_after_a_second_flush() {
+    for gap in while_clients_react() {
         case(Single, async || {
             let ((_holder, lease), rival) = (holder().await, client().await);
             advance(secs(3)).await;
@@ -127,6 +127,23 @@ fn a_second_flush_is_noticed_while_the_record_is_read_or_written() {
             advance(ms(2)).await;
             assert!(rival.lock("a").try_acquire().await.unwrap().is_none(), "two holders after {gap:?}");
             lease.confirm().await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_grant_that_a_second_flush_has_deleted_does_not_reach_its_caller() {
+    for gap in (1_500..=12_000).step_by(500).map(Duration::from_micros) {
+        case(Single, async || {
+            let ((_holder, lease), rival) = (holder().await, client().await);
+            advance(secs(3)).await;
+            server(0).flush();
+            let attempt = rival.spawn(rival.lock("a").try_acquire());
+            advance(gap).await;
+            server(0).flush();
+            let second = attempt.await.unwrap();
+            assert_ne!(second.is_some(), lease.held(), "two holders, or none, after {gap:?}");
+            assert!(server(0).has("lock:{a}"), "the holder has no key after {gap:?}");
         });
     }
 }

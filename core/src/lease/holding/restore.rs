@@ -17,7 +17,7 @@ use crate::backend::{subscriptions::SubscriptionState, vote::Vote};
 use crate::error::Result;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
-use crate::runtime::{events, sync::Locked};
+use crate::runtime::{clock::Moment, events, sync::Locked};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,18 +35,33 @@ impl HeldLock {
         send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>,
     ) -> Ballot<Ownership> {
         let mut ballot = self.vote_once(index, send).await;
-        let restorable = match &self.client.backends[..] {
-            [_] => self.only_server_restarted(),
-            // A majority has the lock, but some of it restarted too recently to count unless the other servers agree.
-            quorum => ballot.yes_voters().count() >= votes::majority(quorum.len()),
-        };
-        if ballot.tally.verdict() != Verdict::Yes && restorable && self.held() {
+        while ballot.tally.verdict() != Verdict::Yes && self.is_restorable(&ballot) && self.held() {
+            let restarted_at = self.only_server_restarted_at();
             let restore = self.restore(index, &mut ballot);
-            if self.until_ended(restore).await == Some(true) {
-                ballot = self.vote_once(index, send).await;
+            if self.until_ended(restore).await != Some(true) {
+                break;
+            }
+            ballot = self.vote_once(index, send).await;
+            // A second flush or restart may have deleted the restored lock.
+            if self.only_server_restarted_at() <= restarted_at {
+                break;
             }
         }
         ballot
+    }
+
+    fn is_restorable(&self, ballot: &Ballot<Ownership>) -> bool {
+        match &self.client.backends[..] {
+            [_] => self.only_server_restarted(),
+            // A majority has the lock, but some of it restarted too recently to count unless the other servers agree.
+            quorum => ballot.yes_voters().count() >= votes::majority(quorum.len()),
+        }
+    }
+
+    /// Returns `None` on a quorum.
+    fn only_server_restarted_at(&self) -> Option<Moment> {
+        let [only] = &self.client.backends[..] else { return None };
+        Some(only.connection().restarted_at())
     }
 
     /// Whether a client's only server has restarted since it last confirmed the lock. Otherwise a missing lock was taken away, and must

@@ -42,7 +42,7 @@ pub(super) struct Sending<'a> {
     allowance: Duration,
     /// The command with the script's source, if the server has not cached that.
     with_source: Option<Cmd>,
-    /// A copy was sent on a connection that broke, and may have run.
+    /// An earlier copy may have run, such as one on a connection that broke.
     was_sent: bool,
     /// A copy has failed in a list, possibly after a part of its work.
     has_failed: bool,
@@ -168,6 +168,7 @@ impl<'a> Sending<'a> {
         request: Option<GateRequest>,
     ) -> Result<Option<Reply>, BackendError> {
         let (server, call) = (self.server, self.call);
+        let flushed_at = server.guard.flushed_at();
         let outcome = self.exchange(session).await?;
         let Outcome::Value(value) = outcome else {
             Box::pin(self.prepare_resend(session, outcome)).await?;
@@ -180,8 +181,13 @@ impl<'a> Sending<'a> {
         let reply = Reply { value, resent: self.was_sent || self.has_failed, held_back: self.held_back };
         if let Some(request) =
             request.filter(|_| call.new_lease_ttl.is_some() && (call.count > 1 || reply.is_success()))
+            && let Some(waited) = self.hold_grant(session, &request).await
+            && server.guard.flushed_at() > flushed_at
         {
-            self.hold_grant(session, &request).await;
+            // The flush may have deleted this grant, and a former holder may have restored its lock since. A repeated request finds out.
+            self.postpone(waited);
+            self.was_sent = true;
+            return Ok(None);
         }
         Ok(Some(reply))
     }
@@ -265,21 +271,21 @@ impl<'a> Sending<'a> {
         Ok(())
     }
 
-    /// Holds a grant back if the server turns out to have lost keys, so that a former holder of the lock is notified first.
-    async fn hold_grant(&self, session: &Session, request: &GateRequest) {
+    /// Holds a grant back if the server turns out to have lost keys, so that a former holder of the lock is notified first. Returns
+    /// for how long, if it did.
+    async fn hold_grant(&self, session: &Session, request: &GateRequest) -> Option<Duration> {
         let (server, gate) = (self.server, &self.server.guard.gate);
         let end = || gate.read(|gate| gate.wait_for_record(request, Instant::now()));
-        if end().is_none() {
-            return;
-        }
+        end()?;
         Box::pin(async {
+            let began = Instant::now();
             loop {
                 let changed = gate.changed();
-                let Some(end) = end().filter(|_| server.is_current(session)) else { return };
+                let Some(end) = end().filter(|_| server.is_current(session)) else { return Some(began.elapsed()) };
                 server.process.timeout_at(end, changed).await;
             }
         })
-        .await;
+        .await
     }
 
     /// Has the replicas listed if the call needs them. Returns whether it must wait for them before it is sent.

@@ -29,7 +29,7 @@ pub(super) enum Answer {
 pub(super) struct Progress {
     /// The start of its timeout, if that is running.
     pub started: Option<Instant>,
-    /// A copy was sent on a connection that broke, and may have run.
+    /// An earlier copy may have run, such as one on a connection that broke.
     pub was_sent: bool,
     /// A copy has failed in a list, possibly after a part of its work.
     pub has_failed: bool,
