@@ -5,8 +5,8 @@ set -euo pipefail
 
 run_test() {
     local program=$1 name=$2 output
-    # The program also succeeds if the test is ignored.
-    if output=$("$program" --exact "$name" 2>&1) && [[ $output == *'ok. 1 passed;'* ]]; then
+    # Without --include-ignored, an ignored test would count as passed.
+    if output=$("$program" --exact "$name" --include-ignored 2>&1); then
         echo "ok $name"
     else
         printf '%s\n%s FAILED\n' "$output" "$name"
