@@ -24,20 +24,18 @@ if joins_at_end then
 end
 
 label, proposal_us = label or '', proposal_us or '0'
--- include lib/handoff_defaults.lua
--- include lib/fence.lua
--- include lib/handoff.lua
-local function store_label()
-  if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) else redis.call('DEL', label_key) end
-end
-
-if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
--- The token already holds the lock after a handoff, or if this request was resent on a new connection.
+-- The token already holds the lock after a handoff, or if this request was resent on a new connection. Every handoff passes here, so this
+-- too comes before the includes.
 if owner == token then
-  local fence = tonumber(redis.call('GET', fence_key) or '') or next_fence(fence_key, proposal_us, ttl_ms)
-  if type(fence) == 'table' then return fence end
-  if label ~= '' then store_label() end
-  redis.call('PEXPIRE', lock_key, math.max(redis.call('PTTL', lock_key), ttl_ms))
+  local fence = tonumber(redis.call('GET', fence_key) or '')
+  if not fence then
+-- include lib/fence.lua
+    fence = next_fence(fence_key, proposal_us, ttl_ms)
+    if type(fence) == 'table' then return fence end
+  end
+  if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
+  local left_ms = redis.call('PTTL', lock_key)
+  redis.call('PEXPIRE', lock_key, left_ms > tonumber(ttl_ms) and left_ms or ttl_ms)
   -- As in claim.lua, a handoff has left neither a queue entry nor the previous label.
   if redis.call('DEL', handoff_key) == 0 then
     if label == '' then redis.call('DEL', label_key) end
@@ -46,12 +44,16 @@ if owner == token then
   return {1, fence}
 end
 
+-- include lib/handoff_defaults.lua
+-- include lib/fence.lua
+-- include lib/handoff.lua
+if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
 if not owner then pass_over_unclaimed(prefix) end
 local head = not owner and first_waiter(prefix, token)
 if not owner and (not head or head == token) then
   local fence = next_fence(fence_key, proposal_us, ttl_ms, fence_ttl_ms - ttl_ms)
   if type(fence) == 'table' then return fence end
-  store_label()
+  if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) else redis.call('DEL', label_key) end
   if head then redis.call('ZREM', queue_key, token) end
   redis.call('SET', lock_key, token, 'PX', ttl_ms)
   if head then notify_first(prefix, ttl_ms) end
