@@ -133,7 +133,7 @@ impl HeldLock {
             self.unregister();
         } else {
             let lock = self.clone();
-            client.process.spawn(async move {
+            client.process.spawn_straggler(async move {
                 while ballot.next().await {}
                 lock.unregister();
             });

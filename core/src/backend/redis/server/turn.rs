@@ -14,6 +14,9 @@ use futures_util::FutureExt;
 use std::sync::{Arc, atomic::Ordering};
 use tokio::sync::oneshot;
 
+/// How many requests a quorum's slower server usually has yet to answer when their callers have gone on. They are no sign of company.
+const USUAL_BACKLOG: usize = 3;
+
 type Caller = oneshot::Sender<Answer>;
 
 impl ServerState {
@@ -45,8 +48,7 @@ impl ServerState {
         }
         let mut queue = self.turn.locked();
         if queue.is_empty() {
-            // The earlier request may be this caller's own, which a quorum did not need.
-            let in_flight_alone = 1 + usize::from(self.process.has_stragglers());
+            let in_flight_alone = if self.process.has_stragglers() { 1 + USUAL_BACKLOG } else { 1 };
             if self.supervisor.admission.in_flight() <= in_flight_alone || !self.process.executor.has_ready_tasks() {
                 return None;
             }
