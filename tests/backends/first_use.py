@@ -163,6 +163,7 @@ def main(url, options, workers, pauses, *features):
     warnings.simplefilter("ignore")
     if "fenced" in features:
         open_mysql(url).close()  # It imports modules, and a child would wait for an unfinished import.
+    asyncio.new_event_loop().close()  # Python creates its first loop under a mutex that it does not renew in a child.
     total = 0
     for feature in features:
         for pause in json.loads(pauses):
